@@ -27,7 +27,7 @@ import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { NodeDisk } from '@relevo/runtime/disk';
 import { CLEANER_SLICE_MS } from '../../packages/replicas/src/cleanup/cleaner.ts';
-import { TurnPace } from '../../packages/replicas/src/turn-pace.ts';
+import { TimeSlicer } from '../../packages/replicas/src/turn-pace.ts';
 import { printFigures, type Bars } from '../lib/figures.ts';
 import { writeJson, useOwnTmpdir } from '../lib/command.ts';
 import { nowMs } from '../lib/cluster.ts';
@@ -241,8 +241,8 @@ function typeOf(name: string): CompressionType {
 
 async function compact(log: PartitionLog): Promise<Extract<PassEnd, { kind: 'done' }>> {
   const timers = new NodeTimers();
-  const pace = new TurnPace({ clock, timers }, CLEANER_SLICE_MS);
-  const dirt = log.compaction.dirt(log.logEndOffset, clock.wallMs());
+  const pace = new TimeSlicer({ clock, timers }, CLEANER_SLICE_MS);
+  const dirt = log.compaction.dirtyRange(log.logEndOffset, clock.wallMs());
   const tools = { codecs, secret: randomBytes(16), mapBytes: MAP_BYTES, dropsTombstones: true };
   const pieces = log.compaction.begin(dirt, { ...tools, nowMs: clock.wallMs() }).run();
   for (;;) {

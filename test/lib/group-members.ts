@@ -3,7 +3,7 @@ import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { Channel, MessageStream, Transport } from '@relevo/base/ports';
-import { Renewals } from '@relevo/client-core/group/renewals';
+import { HeartbeatBatcher } from '@relevo/client-core/group/renewals';
 import {
   GroupsService,
   commitOffsetsRequest,
@@ -28,7 +28,7 @@ const DEADLINE_MS = 5_000;
 const RETRY_MS = 20;
 const REBALANCE_TIMEOUT_MS = 60_000;
 
-const RENEWALS = new WeakMap<Channel, Renewals<GroupHeartbeatResponse>>();
+const RENEWALS = new WeakMap<Channel, HeartbeatBatcher<GroupHeartbeatResponse>>();
 
 /** Finds coordinators, and keeps a few connections to each broker. */
 export class GroupConnections {
@@ -88,7 +88,7 @@ export class GroupMember {
   readonly #options: MemberOptions;
   readonly #waiting = new Map<number, (response: MemberResponse | undefined) => void>();
   #stream: MessageStream<MemberRequest> | undefined;
-  #renewals: Renewals<GroupHeartbeatResponse> | undefined;
+  #renewals: HeartbeatBatcher<GroupHeartbeatResponse> | undefined;
   #lastId = 0;
   #timer: NodeJS.Timeout | undefined;
   #closed = false;
@@ -188,7 +188,7 @@ export class GroupMember {
     const address = await this.#connections.find(this.#options.group).catch(() => undefined);
     if (address === undefined || this.#closed) return;
     const channel = this.#connections.to(address);
-    this.#renewals = RENEWALS.get(channel) ?? new Renewals(new NodeTimers());
+    this.#renewals = RENEWALS.get(channel) ?? new HeartbeatBatcher(new NodeTimers());
     RENEWALS.set(channel, this.#renewals);
     await new Promise<void>((ended) => {
       this.#stream = channel.open(GroupsService.member, {

@@ -4,7 +4,7 @@
  */
 import { RelevoError, Relevo } from '@relevo/client';
 import type { Producer } from '@relevo/client';
-import { History } from '@relevo/simulation/history';
+import { ClientHistory } from '@relevo/simulation/history';
 import { HistoryFile } from '../faults/history/history-file.ts';
 import { pause, until } from './wait.ts';
 
@@ -33,7 +33,7 @@ const READ_MS = 60_000;
 const PENDING_MAX = 5_000;
 
 export class RecordedLoad {
-  readonly history: History = new History();
+  readonly history: ClientHistory = new ClientHistory();
   readonly consumerErrors: string[] = [];
   readonly #options: LoadOptions;
   readonly #file: HistoryFile;
@@ -170,7 +170,7 @@ export class RecordedLoad {
   async #send(
     producer: Producer,
     record: { readonly topic: string; readonly partition: number; readonly value: string },
-    sent: ReturnType<History['send']>,
+    sent: ReturnType<ClientHistory['send']>,
   ): Promise<void> {
     const sentMs = performance.now();
     try {

@@ -2,7 +2,7 @@
  * Every RPC, Kafka API and MQTT request asks Access. Only the broker that the client is connected to refuses,
  * so a route that leaves the check to the leader or the coordinator fails too.
  */
-import { loadFormats } from '@relevo/services/schemas/parsed-schemas';
+import { loadSchemaParsers } from '@relevo/services/schemas/parsed-schemas';
 import { KAFKA_SETTINGS, proxySettings } from '@relevo/simulation/kafka/kafka-clients';
 import { KafkaLink } from '@relevo/simulation/kafka/kafka-link';
 import { CLUSTER_SECRET, SimulatedCluster } from '@relevo/simulation/simulated-cluster';
@@ -20,7 +20,7 @@ import {
 } from '../lib/intruding-requests.ts';
 import { grpcSamples, kafkaSamples } from '../lib/sample-requests.ts';
 
-await loadFormats();
+await loadSchemaParsers();
 const GRPC = await grpcSamples();
 const KAFKA = await kafkaSamples();
 const MESSAGE = { topic: 'doors/1', payload: 'intruder', retain: true };

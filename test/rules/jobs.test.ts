@@ -1,7 +1,7 @@
 /** A check that never runs protects nobody, so each one must be in a job of `test/ci/jobs.ts`. */
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { PROFILES_OF, SCENARIOS } from '@relevo/simulation/scenarios';
+import { PROFILES_BY_SCENARIO, SCENARIOS } from '@relevo/simulation/scenarios';
 import { expect, test } from 'vitest';
 import { BENCHMARKS } from '../bench/benchmarks.ts';
 import { minutesOf, runsFile } from '../ci/job.ts';
@@ -43,7 +43,7 @@ const ALL_CHECKS = [
   ...files.filter((path) => /^test\/.*\/main\.ts$/.test(path) && !NO_CHECKS.includes(path)),
   ...seededTests().map((path) => `fresh seeds for ${path}`),
   ...Object.keys(SCENARIOS).map((scenario) => `scenario ${scenario}`),
-  ...Object.entries(PROFILES_OF).flatMap(([scenario, profiles]) =>
+  ...Object.entries(PROFILES_BY_SCENARIO).flatMap(([scenario, profiles]) =>
     profiles.map((profile) => `profile ${scenario}/${profile}`),
   ),
   ...mutations.map(({ name }) => `mutation ${name}`),

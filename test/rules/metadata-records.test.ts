@@ -1,6 +1,6 @@
 /** The examples come from the .proto file, so a new kind of record is tested without a change here. */
 import { resolve } from 'node:path';
-import { fromWire, toWire } from '@relevo/node/metadata/record-codec';
+import { metadataRecordFromWire, metadataRecordToWire } from '@relevo/node/metadata/record-codec';
 import { MetadataRecordCodec } from '@relevo/rpc/gen/cluster/metadata-records';
 import protobuf from 'protobufjs';
 import { expect, test } from 'vitest';
@@ -46,6 +46,6 @@ function valueOf({ name, type, resolvedType, parent }: protobuf.Field, seed: num
 test.each(RECORD.fieldsArray)('a $name record keeps all its fields', (field) => {
   const example = RECORD.fromObject({ [field.name]: exampleOf(field, 0) });
   const message = MetadataRecordCodec.decode(RECORD.encode(example).finish());
-  const bytes = MetadataRecordCodec.encode(toWire(fromWire(message)));
+  const bytes = MetadataRecordCodec.encode(metadataRecordToWire(metadataRecordFromWire(message)));
   expect(MetadataRecordCodec.decode(bytes)).toEqual(message);
 });

@@ -107,7 +107,7 @@ test('the launcher leaves the bundle only for modules that were changed and comp
     utimesSync(join(clone, 'packages/cli', path), seconds, seconds);
     return spawnSync(process.execPath, [launcher], { cwd: clone, encoding: 'utf8' }).stdout.trim();
   };
-  const bundle = "exports.main = exports.loadEverything = () => console.log('bundle')";
+  const bundle = "exports.main = exports.loadAllCommands = () => console.log('bundle')";
   const modules = "console.log('modules')";
   write('packages/cli/dist/relevo.inputs.json', '[["packages/cli/src/main.ts", 1000]]');
   write('packages/cli/src/main.ts', 'changed');

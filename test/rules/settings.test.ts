@@ -4,7 +4,7 @@ import { join, resolve } from 'node:path';
 import { ApiError } from '@relevo/base/errors';
 import {
   SHARE_DEFAULTS,
-  SHARE_ROWS,
+  SHARE_SETTING_DEFINITIONS,
   checkGroupSetting,
   describeGroupSettings,
 } from '@relevo/controller/settings/group-config';
@@ -15,8 +15,8 @@ import {
   describeTopicSettings,
   topicSettingText,
 } from '@relevo/controller/settings/topic-config';
-import { ConfigError, SETTING_ROWS, resolveConfig } from '@relevo/node/config/node-config';
-import { textOf } from '@relevo/node/config/setting-descriptions';
+import { ConfigError, SETTING_DEFINITIONS, resolveConfig } from '@relevo/node/config/node-config';
+import { formatSettingValue } from '@relevo/node/config/setting-descriptions';
 import { format } from 'oxfmt';
 import { expect, test } from 'vitest';
 
@@ -108,14 +108,14 @@ function brokerRows(): string[] {
   const [founder, joiner] = [MINIMAL, JOINING].map(
     (file) => new Map(Object.entries(resolveConfig({ file }))),
   );
-  return Object.entries(SETTING_ROWS).map(([key, { text, defaultText, scope = '' }]) => {
+  return Object.entries(SETTING_DEFINITIONS).map(([key, { text, defaultText, scope = '' }]) => {
     const value = (key in MINIMAL ? joiner : founder)?.get(key);
     expect(text.length, key).toBeGreaterThan(10);
     expect(defaultText ?? value, `${key} needs a default or a defaultText`).toBeDefined();
     const byDefault =
       key in MINIMAL && key in JOINING
         ? '**required**'
-        : (defaultText ?? shown(key, textOf(value)));
+        : (defaultText ?? shown(key, formatSettingValue(value)));
     return row(`\`${key}\``, text, byDefault, shortened(validFor(key)), scope);
   });
 }
@@ -146,7 +146,8 @@ function topicRows(): string[] {
 function groupRows(): string[] {
   const settings = describeGroupSettings({ groupSettings: new Map() }, '', SHARE_DEFAULTS);
   return settings.map(({ name, value }) => {
-    const text = Object.values(SHARE_ROWS).find((one) => one.name === name)?.text ?? '';
+    const text =
+      Object.values(SHARE_SETTING_DEFINITIONS).find((one) => one.name === name)?.text ?? '';
     expect(text.length, name).toBeGreaterThan(10);
     const stated = shown(name, value || 'empty, for none');
     return row(`\`${name}\``, text, stated, shortened(validBy(checkGroupSetting, name)));

@@ -147,7 +147,10 @@ const BREAKS: readonly (readonly [
   [
     'callsAreDeclaredInOnePlace',
     'a service has its own schema',
-    source('server', "import { checked, object } from '@relevo/node/peers/calls/schema';"),
+    source(
+      'server',
+      "import { validateAgainstSchema, object } from '@relevo/node/peers/calls/schema';",
+    ),
   ],
   [
     'packagesListTheirExports',

@@ -1,13 +1,13 @@
 /** Producers whose definitions are registered in other words, against a real broker in the simulator. */
 import { defineTopic } from '@relevo/client';
-import { loadFormats } from '@relevo/services/schemas/parsed-schemas';
+import { loadSchemaParsers } from '@relevo/services/schemas/parsed-schemas';
 import { expect, test } from 'vitest';
 import { z } from 'zod';
 import { RECORDED, ZODS } from '../lib/definitions/zod-versions.ts';
 import { queueScenario } from '../../packages/client/test/queue/queue-world.ts';
 import { failure } from '../../packages/client/test/support.ts';
 
-await loadFormats();
+await loadSchemaParsers();
 
 const key = { field: 'a@example.com' };
 const value = { field: '2026-01-02T03:04:05Z' };

@@ -1,6 +1,6 @@
 /** `--compare`: a seed must give the same trace hash in two processes, whatever each of them has run before. */
 import { SCENARIOS, isScenario } from '@relevo/simulation/scenarios';
-import type { Job, Outcome } from '@relevo/simulation/tools/job';
+import type { SimulationJob, SimulationOutcome } from '@relevo/simulation/tools/job';
 import { seedsOf } from './options.ts';
 import type { Options } from './options.ts';
 import { withWorker } from './workers.ts';
@@ -33,13 +33,16 @@ export async function compareNodes(options: Options): Promise<boolean> {
   return equal === jobs.length;
 }
 
-const courseOf = (outcome: Outcome | undefined): string | undefined =>
+const courseOf = (outcome: SimulationOutcome | undefined): string | undefined =>
   outcome?.figures?.fingerprint ?? outcome?.failure?.message;
 
-const runAll = (jobs: readonly Job[], node: string | undefined): Promise<Map<Job, Outcome>> =>
+const runAll = (
+  jobs: readonly SimulationJob[],
+  node: string | undefined,
+): Promise<Map<SimulationJob, SimulationOutcome>> =>
   withWorker(
     async (run) => {
-      const outcomes = new Map<Job, Outcome>();
+      const outcomes = new Map<SimulationJob, SimulationOutcome>();
       for (const job of jobs) outcomes.set(job, await run(job));
       return outcomes;
     },

@@ -3,17 +3,17 @@ import { spawnSync } from 'node:child_process';
 import { mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Job, Outcome } from '@relevo/simulation/tools/job';
+import type { SimulationJob, SimulationOutcome } from '@relevo/simulation/tools/job';
 import { plannerOf } from '@relevo/simulation/tools/planners';
-import { checkerOf, shrink } from '@relevo/simulation/tools/shrink';
+import { failureKindOf, shrinkPlan } from '@relevo/simulation/tools/shrink';
 import { withWorker } from './workers.ts';
 
 /** How many lines a failure among many seeds prints. Its replay prints all. */
 const TRANSCRIPT_LINES = 60;
 
 export function printFailure(
-  job: Job,
-  { failure, transcript }: Outcome,
+  job: SimulationJob,
+  { failure, transcript }: SimulationOutcome,
   planFile: string | undefined,
 ): void {
   const { scenario, profile, mutation, seed } = job;
@@ -32,21 +32,22 @@ export function printFailure(
   console.log(lines.join('\n'));
 }
 
-export async function shrinkFailure(job: Job, outcome: Outcome): Promise<void> {
+export async function shrinkFailure(job: SimulationJob, outcome: SimulationOutcome): Promise<void> {
   const planner = plannerOf(job.scenario);
-  const checker = checkerOf(outcome.failure?.message ?? '');
+  const checker = failureKindOf(outcome.failure?.message ?? '');
   const drawn = job.plan ?? planner.draw(job.seed, job.profile);
   console.log(
     `shrinking seed ${job.seed}, a plan of ${planner.describe(drawn).length} lines that fails with: ${checker}`,
   );
   let last = outcome;
   const { plan, runs, isMinimal } = await withWorker((run) =>
-    shrink(
+    shrinkPlan(
       drawn,
       (each) => planner.smaller(each),
       async (each) => {
         const next = await run({ ...job, plan: each });
-        if (next.failure === undefined || checkerOf(next.failure.message) !== checker) return false;
+        if (next.failure === undefined || failureKindOf(next.failure.message) !== checker)
+          return false;
         console.log(`  a smaller plan of ${planner.describe(each).length} lines fails too`);
         last = next;
         return true;

@@ -1,7 +1,7 @@
 /** `--mutations` runs each mutation with its seed. `--repin` also replaces the seeds that a change of timing has made useless. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { messageOf } from '@relevo/base/errors';
-import type { Outcome, RunJob } from '@relevo/simulation/tools/job';
+import type { SimulationOutcome, RunJob } from '@relevo/simulation/tools/job';
 import { changeSince, changedMutations } from './changed-mutations.ts';
 import { allMutations, withSeed } from './mutation-list.ts';
 import type { Mutation } from './mutation-list.ts';
@@ -27,7 +27,7 @@ export async function runMutations(options: Options): Promise<boolean> {
     const all = `npm run simulate -- --mutations${since === undefined ? '' : ` --since ${since}`}`;
     console.log(`NOTE: this runs them too: ${all}`);
   }
-  const outcomes = new Map<string, Promise<Outcome>>();
+  const outcomes = new Map<string, Promise<SimulationOutcome>>();
   let caught = 0;
   const tryOut = async (mutation: Mutation, run: RunJob): Promise<void> => {
     const { name, listedIn, caughtBy } = mutation;
@@ -76,7 +76,7 @@ async function catchingSeed(mutation: Mutation, run: RunJob, seedsMax: number): 
 }
 
 /** Many mutations have the same seed. Its run without a mutation always ends the same way, so once is enough. */
-function cached(run: RunJob, outcomes: Map<string, Promise<Outcome>>): RunJob {
+function cached(run: RunJob, outcomes: Map<string, Promise<SimulationOutcome>>): RunJob {
   return (job) => {
     if (job.mutation !== undefined) return run(job);
     const key = JSON.stringify(job);

@@ -3,8 +3,8 @@ import { randomInt } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { parseArgs } from 'node:util';
-import { PROFILES_OF, SCENARIOS, isScenario } from '@relevo/simulation/scenarios';
-import type { Job } from '@relevo/simulation/tools/job';
+import { PROFILES_BY_SCENARIO, SCENARIOS, isScenario } from '@relevo/simulation/scenarios';
+import type { SimulationJob } from '@relevo/simulation/tools/job';
 import { plannerOf } from '@relevo/simulation/tools/planners';
 import { SEEDS_MAX, allMutations } from './mutation-list.ts';
 import type { Mutation } from './mutation-list.ts';
@@ -38,7 +38,7 @@ export const USAGE = `npm run simulate -- [options]
   --at-most N      with these two: only the first N, and names the rest`;
 
 export interface Options {
-  readonly job: Omit<Job, 'seed'>;
+  readonly job: Omit<SimulationJob, 'seed'>;
   readonly isScenarioGiven: boolean;
   readonly all: boolean;
   readonly seed: string | undefined;
@@ -177,7 +177,9 @@ function partOf(given: string): Options['part'] {
 
 function scenarioOf(given: string | undefined, profile: string | undefined): string {
   if (profile === undefined) return given ?? 'failover';
-  const possible = Object.entries(PROFILES_OF).filter(([name]) => name === (given ?? name));
+  const possible = Object.entries(PROFILES_BY_SCENARIO).filter(
+    ([name]) => name === (given ?? name),
+  );
   if (possible.length === 0)
     throw new Error(`the scenario ${given} has no profiles; leave out --profile`);
   const found = possible.find(([, profiles]) => profiles.includes(profile));

@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { Coverage } from '@relevo/simulation/tools/coverage';
 import { runTwice } from '@relevo/simulation/tools/job';
-import type { Job, Outcome } from '@relevo/simulation/tools/job';
+import type { SimulationJob, SimulationOutcome } from '@relevo/simulation/tools/job';
 import { Totals } from '@relevo/simulation/tools/summary';
 import { printFailure, shrinkFailure } from './failures.ts';
 import type { Options } from './options.ts';
@@ -21,14 +21,14 @@ export async function runSeeds(options: Options): Promise<boolean> {
   const totals = new Totals();
   const coverage = new Coverage();
   const isSingle = options.seed !== undefined;
-  let failed: { job: Job; outcome: Outcome } | undefined;
+  let failed: { job: SimulationJob; outcome: SimulationOutcome } | undefined;
   let started = 0;
 
   const { scenario, profile } = options.job;
   const variants = options.all ? VARIANTS : [{ scenario, profile }];
   const shares = variants.map((variant): Share => ({ variant, seeds: 0, usedMs: 0 }));
 
-  function* jobs(): Generator<[Job, Share]> {
+  function* jobs(): Generator<[SimulationJob, Share]> {
     for (;;) {
       const isTimeOver = seconds() > 60 * options.minutes;
       const share = nextShare(shares, { seeds: options.seeds, isTimeOver });

@@ -1,8 +1,8 @@
 /** The tables of the simulator match the code and the list of known mistakes, and its options are checked. */
 import { readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { PROFILES_OF, SCENARIOS } from '@relevo/simulation/scenarios';
-import { TRANSITIONS } from '@relevo/simulation/tools/coverage';
+import { PROFILES_BY_SCENARIO, SCENARIOS } from '@relevo/simulation/scenarios';
+import { TRANSITION_LOG_MESSAGES } from '@relevo/simulation/tools/coverage';
 import { transform } from 'esbuild';
 import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
@@ -71,7 +71,7 @@ describe('the list of mutations', () => {
 });
 
 test('the product logs each transition that coverage counts', () => {
-  expect(TRANSITIONS.filter((event) => !product.includes(`'${event}'`))).toEqual([]);
+  expect(TRANSITION_LOG_MESSAGES.filter((event) => !product.includes(`'${event}'`))).toEqual([]);
 });
 
 describe('--all', () => {
@@ -89,7 +89,7 @@ describe('--all', () => {
 
   test('has every scenario and every profile', () => {
     expect([...new Set(VARIANTS.map(({ scenario }) => scenario))]).toEqual(Object.keys(SCENARIOS));
-    const profiles = Object.entries(PROFILES_OF).flatMap(([scenario, names]) =>
+    const profiles = Object.entries(PROFILES_BY_SCENARIO).flatMap(([scenario, names]) =>
       names.map((name) => `${scenario}/${name}`),
     );
     expect(VARIANTS.map(nameOf)).toEqual(expect.arrayContaining([...profiles, 'log-injuries']));

@@ -1,5 +1,5 @@
 /** What `--all` runs, and how it shares the time. The list is derived, so that a new scenario or profile is in it. */
-import { PROFILES_OF, SCENARIOS, isScenario } from '@relevo/simulation/scenarios';
+import { PROFILES_BY_SCENARIO, SCENARIOS, isScenario } from '@relevo/simulation/scenarios';
 import type { ScenarioName } from '@relevo/simulation/scenarios';
 
 export interface Variant {
@@ -16,9 +16,10 @@ const WEIGHTS: Readonly<Partial<Record<ScenarioName, number>>> = { swarm: 4, dri
 export const VARIANTS: readonly Variant[] = Object.keys(SCENARIOS)
   .filter(isScenario)
   .flatMap((scenario) =>
-    [...(ONLY_PROFILES.has(scenario) ? [] : [undefined]), ...(PROFILES_OF[scenario] ?? [])].map(
-      (profile) => ({ scenario, profile }),
-    ),
+    [
+      ...(ONLY_PROFILES.has(scenario) ? [] : [undefined]),
+      ...(PROFILES_BY_SCENARIO[scenario] ?? []),
+    ].map((profile) => ({ scenario, profile })),
   );
 
 export const nameOf = ({ scenario, profile }: Variant): string =>

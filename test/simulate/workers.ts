@@ -4,7 +4,7 @@ import type { ChildProcess } from 'node:child_process';
 import { getPriority } from 'node:os';
 import { setFlagsFromString } from 'node:v8';
 import { failedOutcome, runJob } from '@relevo/simulation/tools/job';
-import type { Job, Outcome, RunJob } from '@relevo/simulation/tools/job';
+import type { SimulationJob, SimulationOutcome, RunJob } from '@relevo/simulation/tools/job';
 import { MUTATION_VARIABLE } from '../../scripts/bundle-simulator.mjs';
 import { readRecorded, recordingsIn } from '../upgrade/recorded-cluster.ts';
 import type { RecordedCluster } from '../upgrade/recorded-cluster.ts';
@@ -29,7 +29,8 @@ export function serveJobs(): void {
   process.on('disconnect', () => process.exit());
   process.on(
     'message',
-    (job: Job) => void runJob(job, { recordings }).then((outcome) => process.send?.(outcome)),
+    (job: SimulationJob) =>
+      void runJob(job, { recordings }).then((outcome) => process.send?.(outcome)),
   );
 }
 
@@ -91,9 +92,9 @@ const start = (program: string, execPath: string, mutation?: string): ChildProce
     execArgv: [...process.execArgv, '--max-semi-space-size=64'],
   });
 
-function ask(child: ChildProcess, job: Job): Promise<Outcome> {
+function ask(child: ChildProcess, job: SimulationJob): Promise<SimulationOutcome> {
   return new Promise((resolve) => {
-    const settle = (outcome: Outcome): void => {
+    const settle = (outcome: SimulationOutcome): void => {
       clearTimeout(timer);
       child.off('message', settle).off('exit', onExit).off('error', onError);
       resolve(outcome);

@@ -5,15 +5,15 @@ import type {
   PartitionBackup,
   PointHead,
 } from '@relevo/rpc/gen/cluster/archive-objects';
-import { walk } from './manifest.ts';
-import type { ReadPage } from './manifest.ts';
-import type { Objects } from './objects.ts';
+import { walkManifest } from './manifest.ts';
+import type { ManifestPageReader } from './manifest.ts';
+import type { ArchiveObjects } from './objects.ts';
 import { sliceBatches } from './remote-logs.ts';
 
 const READ_AHEAD = 8;
 
-export async function partitionsOf(
-  objects: Objects,
+export async function partitionBackupsOf(
+  objects: ArchiveObjects,
   head: Pick<PointHead, 'partitions'>,
 ): Promise<PartitionBackup[]> {
   const lists = head.partitions.map((extent) => objects.decode(extent, PartitionBackupsCodec));
@@ -25,12 +25,12 @@ export async function partitionsOf(
  * contains offset `from`.
  */
 export async function* readBackup(
-  objects: Objects,
+  objects: ArchiveObjects,
   backup: PartitionBackup,
   from: number,
 ): AsyncGenerator<Uint8Array> {
   const reading: Promise<Uint8Array>[] = [];
-  for await (const { extent } of blocksOf(objects, backup, from)) {
+  for await (const { extent } of backupBlocks(objects, backup, from)) {
     const read = objects.read(extent).then((bytes) => sliceBatches(bytes, from));
     // Avoid an unhandled rejection. The caller still gets the error when it reaches this block.
     read.catch(() => undefined);
@@ -39,12 +39,12 @@ export async function* readBackup(
   yield* reading;
 }
 
-export async function* blocksOf(
-  objects: Objects,
+export async function* backupBlocks(
+  objects: ArchiveObjects,
   { manifest, manifestEnd, tail }: PartitionBackup,
   from: number,
 ): AsyncGenerator<ManifestEntry> {
-  const read: ReadPage = (extent) => objects.decode(extent, ManifestPageCodec);
-  if (from < manifestEnd) yield* walk(read, manifest, from);
+  const read: ManifestPageReader = (extent) => objects.decode(extent, ManifestPageCodec);
+  if (from < manifestEnd) yield* walkManifest(read, manifest, from);
   yield* tail.filter(({ endOffset }) => endOffset > from);
 }

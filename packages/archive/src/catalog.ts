@@ -11,21 +11,26 @@ import type { RestorePoint } from '@relevo/rpc/gen/client/backups';
 import { ClusterHeartbeatCodec, PointHeadCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ClusterHeartbeat, Extent, PointHead } from '@relevo/rpc/gen/cluster/archive-objects';
 import {
-  CLUSTERS,
-  PINS,
-  RELEASED,
+  CLUSTERS_FOLDER,
+  PINS_FOLDER,
+  RELEASED_FOLDER,
   erasedFolder,
   heartbeatsFolder,
-  isPointId,
+  isRestorePointId,
   pointsFolder,
-  stampOf,
+  parseKeySuffix,
   topicKey,
-  uniqueKey,
+  uniqueObjectKey,
   unpinnedFolder,
 } from './keys.ts';
-import type { Scope } from './keys.ts';
-import { inParallel, isLost, unavailable, unlessLost } from './objects.ts';
-import type { NewObject, Objects } from './objects.ts';
+import type { ObjectKeyScope } from './keys.ts';
+import {
+  inParallel,
+  isMissingOrDamaged,
+  storeUnavailableError,
+  undefinedIfLost,
+} from './objects.ts';
+import type { NewObject, ArchiveObjects } from './objects.ts';
 
 const FORMAT = 1;
 /**
@@ -39,32 +44,34 @@ const PREFIX_BYTES = 5;
 const PIN_LISTINGS_MAX = 5;
 
 /** Tells whether a topic has a certain flag, such as "erased from backups", in the object store. */
-export type TopicMarks = (topicId: string) => boolean;
+export type TopicFlagLookup = (topicId: string) => boolean;
 
-export type PointSummary = RestorePoint;
+export type RestorePointSummary = RestorePoint;
 
 /** A placeholder summary, with only the id, for a restore point whose root object is unreadable. */
-export const unreadablePoint = (id: string): PointSummary => restorePoint({ id });
+export const unreadablePointSummary = (id: string): RestorePointSummary => restorePoint({ id });
 
-export interface Head extends PointHead {
-  readonly point: PointSummary;
+export interface RestorePointHead extends PointHead {
+  readonly point: RestorePointSummary;
 }
 
-export const isWhole = ({ point }: Head): boolean => point.stalePartitions.length === 0;
+export const isCompletePoint = ({ point }: RestorePointHead): boolean =>
+  point.stalePartitions.length === 0;
 
 /** Sorts points by time, and those of one cluster in the order in which they were made, whatever its clocks said. */
-export const orderOf = ({ point, orderMs }: Head): number => Math.max(point.timeMs, orderMs);
+export const restorePointSortKey = ({ point, orderMs }: RestorePointHead): number =>
+  Math.max(point.timeMs, orderMs);
 
-export class Catalog {
-  readonly #objects: Objects;
+export class RestorePointCatalog {
+  readonly #objects: ArchiveObjects;
 
-  constructor(objects: Objects) {
+  constructor(objects: ArchiveObjects) {
     this.#objects = objects;
   }
 
   register(generation: string, clusterId: string): Promise<void> {
-    return this.#objects.putOnce({
-      key: CLUSTERS + generation,
+    return this.#objects.putIfAbsent({
+      key: CLUSTERS_FOLDER + generation,
       parts: [utf8Encode(`${clusterId}\n`)],
     });
   }
@@ -74,28 +81,28 @@ export class Catalog {
    * a different store than the other nodes, which could not read its uploads.
    */
   async checkRegistered(generation: string): Promise<void> {
-    if ((await this.#objects.find(CLUSTERS + generation)) !== undefined) return;
+    if ((await this.#objects.find(CLUSTERS_FOLDER + generation)) !== undefined) return;
     throw new StoreError(
       'REFUSED',
-      `${this.#objects.location} lacks ${CLUSTERS}${generation}, so it is not the store of this cluster: give all ` +
+      `${this.#objects.location} lacks ${CLUSTERS_FOLDER}${generation}, so it is not the store of this cluster: give all ` +
         'nodes the same bucket or shared directory. If the old one is lost, run "relevo backup reset"',
     );
   }
 
-  publish(head: Head): Promise<void> {
+  publish(head: RestorePointHead): Promise<void> {
     return this.#objects.put(this.#publication(head));
   }
 
   /** Writes a restore point's root object, unless the previous active controller has already written it. */
-  publishOnce(head: Head): Promise<void> {
-    return this.#objects.putOnce(this.#publication(head));
+  publishOnce(head: RestorePointHead): Promise<void> {
+    return this.#objects.putIfAbsent(this.#publication(head));
   }
 
-  withdraw(generation: string, id: string): Promise<void> {
+  unpublish(generation: string, id: string): Promise<void> {
     return this.#objects.delete(pointsFolder(generation) + id);
   }
 
-  published(generation: string, id: string): Promise<Head | undefined> {
+  published(generation: string, id: string): Promise<RestorePointHead | undefined> {
     return this.#read(pointsFolder(generation) + id);
   }
 
@@ -103,13 +110,15 @@ export class Catalog {
    * Reads the head (root object) of a restore point. `extent` is its location in the object store,
    * as recorded in the cluster metadata.
    */
-  async headAt(extent: Extent | undefined): Promise<Head> {
+  async headAt(extent: Extent | undefined): Promise<RestorePointHead> {
     return this.#decode(extent?.key ?? '', await this.#objects.read(extent));
   }
 
   /** Finds a restore point by its id, among those of all clusters in the object store. */
-  async find(id: string): Promise<Head | undefined> {
-    for (const generation of isPointId(id) ? await this.#objects.names(CLUSTERS) : []) {
+  async find(id: string): Promise<RestorePointHead | undefined> {
+    for (const generation of isRestorePointId(id)
+      ? await this.#objects.names(CLUSTERS_FOLDER)
+      : []) {
       const head = await this.published(generation, id);
       if (head !== undefined) return head;
     }
@@ -117,21 +126,24 @@ export class Catalog {
   }
 
   /** Lists the restore points of all clusters, oldest first, and why some cannot be read. */
-  async list(): Promise<{ heads: Head[]; problems: string[] }> {
-    const heads: Head[] = [];
+  async list(): Promise<{ heads: RestorePointHead[]; problems: string[] }> {
+    const heads: RestorePointHead[] = [];
     const problems: string[] = [];
-    for (const generation of await this.#objects.names(CLUSTERS)) {
+    for (const generation of await this.#objects.names(CLUSTERS_FOLDER)) {
       await inParallel(await this.#objects.names(pointsFolder(generation)), async (id) => {
         try {
           const head = await this.published(generation, id);
           if (head !== undefined) heads.push(head);
         } catch (error) {
-          if (!isLost(error)) throw error;
+          if (!isMissingOrDamaged(error)) throw error;
           problems.push(error.message);
         }
       });
     }
-    return { heads: heads.sort((a, b) => orderOf(a) - orderOf(b)), problems };
+    return {
+      heads: heads.sort((a, b) => restorePointSortKey(a) - restorePointSortKey(b)),
+      problems,
+    };
   }
 
   /**
@@ -142,7 +154,7 @@ export class Catalog {
    * The source cluster unpublishes first, and then looks for pins. So in a race, at least one side
    * sees the other's change.
    */
-  async pin(scope: Scope, head: Head, random: Random): Promise<boolean> {
+  async pin(scope: ObjectKeyScope, head: RestorePointHead, random: Random): Promise<boolean> {
     // The pin stops the source cluster from deleting records that this cluster has restored and
     // still reads. Write two copies, so that losing one does not end that protection.
     await Promise.all([this.putPin(scope, head, random), this.putPin(scope, head, random)]);
@@ -153,8 +165,8 @@ export class Catalog {
    * Writes one copy of a pin, an object that protects a restore point from garbage collection. Pins
    * always use format version 1, so that older Relevo versions can read them.
    */
-  putPin(scope: Scope, head: Head, random: Random): Promise<void> {
-    const key = uniqueKey(PINS + scope.generation, scope, random);
+  putPin(scope: ObjectKeyScope, head: RestorePointHead, random: Random): Promise<void> {
+    const key = uniqueObjectKey(PINS_FOLDER + scope.generation, scope, random);
     return this.#objects.put({ key, parts: this.#prefixed(PointHeadCodec.encode(head)) });
   }
 
@@ -162,26 +174,26 @@ export class Catalog {
    * Reads all pins, the objects that protect restore points from garbage collection. Maps each
    * pin's key to the root of its restore point, or to an error if the pin is damaged.
    */
-  async pins(): Promise<Map<string, Head | StoreError>> {
+  async pins(): Promise<Map<string, RestorePointHead | StoreError>> {
     for (let tries = 0; tries < PIN_LISTINGS_MAX; tries++) {
       const pins = await this.#readPins();
       if (pins !== undefined) return pins;
     }
-    throw unavailable('the pins in the store keep changing: try again');
+    throw storeUnavailableError('the pins in the store keep changing: try again');
   }
 
-  async #readPins(): Promise<Map<string, Head | StoreError> | undefined> {
-    const pins = new Map<string, Head | StoreError>();
-    for (const name of await this.#objects.names(PINS)) {
-      const head = await this.#read(PINS + name).catch((error: unknown) => {
-        if (isLost(error)) return error;
+  async #readPins(): Promise<Map<string, RestorePointHead | StoreError> | undefined> {
+    const pins = new Map<string, RestorePointHead | StoreError>();
+    for (const name of await this.#objects.names(PINS_FOLDER)) {
+      const head = await this.#read(PINS_FOLDER + name).catch((error: unknown) => {
+        if (isMissingOrDamaged(error)) return error;
         throw error;
       });
       // This pin (a restored cluster's claim on backup data) was deleted after the pins were
       // listed. Another cluster may have claimed the same data meanwhile, with a new pin that the
       // listing lacks. So return undefined, which makes the caller list the pins again.
       if (head === undefined) return undefined;
-      pins.set(PINS + name, head);
+      pins.set(PINS_FOLDER + name, head);
     }
     return pins;
   }
@@ -193,7 +205,7 @@ export class Catalog {
   /**
    * Returns a function that tells whether a topic was erased from the restore points of a cluster.
    */
-  erasures(generation: string): Promise<TopicMarks> {
+  erasures(generation: string): Promise<TopicFlagLookup> {
     return this.#topicMarks(erasedFolder(generation));
   }
 
@@ -202,20 +214,20 @@ export class Catalog {
     return this.#markTopic(unpinnedFolder(generation), topicId);
   }
 
-  unpinnedBy(generation: string): Promise<TopicMarks> {
+  unpinnedBy(generation: string): Promise<TopicFlagLookup> {
     return this.#topicMarks(unpinnedFolder(generation));
   }
 
   /** Marks a decommissioned cluster's folder in the object store, so that other clusters garbage-collect it. */
   markReleased(generation: string, clusterId: string): Promise<void> {
-    return this.#objects.putOnce({
-      key: RELEASED + generation,
+    return this.#objects.putIfAbsent({
+      key: RELEASED_FOLDER + generation,
       parts: [utf8Encode(`${clusterId}\n`)],
     });
   }
 
-  putHeartbeat(scope: Scope, heartbeat: ClusterHeartbeat, random: Random): Promise<void> {
-    const key = uniqueKey(
+  putHeartbeat(scope: ObjectKeyScope, heartbeat: ClusterHeartbeat, random: Random): Promise<void> {
+    const key = uniqueObjectKey(
       `${heartbeatsFolder(scope.generation)}${heartbeat.timeMs}`,
       scope,
       random,
@@ -233,7 +245,7 @@ export class Catalog {
    */
   async heartbeatKeys(generation: string): Promise<string[]> {
     const folder = heartbeatsFolder(generation);
-    const roundOf = (name: string): number => stampOf(name)?.round ?? -1;
+    const roundOf = (name: string): number => parseKeySuffix(name)?.round ?? -1;
     const names = (await this.#objects.names(folder)).reverse();
     return names.sort((a, b) => roundOf(b) - roundOf(a)).map((name) => folder + name);
   }
@@ -241,7 +253,7 @@ export class Catalog {
   /** Reads the newest undamaged heartbeat: an object that a cluster writes regularly to show that it is running. */
   async lastHeartbeat(generation: string): Promise<ClusterHeartbeat | undefined> {
     for (const key of await this.heartbeatKeys(generation)) {
-      const body = await unlessLost(this.#readBody(key));
+      const body = await undefinedIfLost(this.#readBody(key));
       if (body !== undefined) return ClusterHeartbeatCodec.decode(body);
     }
     return undefined;
@@ -249,19 +261,22 @@ export class Catalog {
 
   #markTopic(folder: string, topicId: string): Promise<void> {
     const key = folder + topicKey(topicId);
-    return this.#objects.putOnce({ key, parts: [utf8Encode(`${topicId}\n`)] });
+    return this.#objects.putIfAbsent({ key, parts: [utf8Encode(`${topicId}\n`)] });
   }
 
-  async #topicMarks(folder: string): Promise<TopicMarks> {
+  async #topicMarks(folder: string): Promise<TopicFlagLookup> {
     const marked = new Set(await this.#objects.names(folder));
     return (topicId) => marked.size > 0 && marked.has(topicKey(topicId));
   }
 
-  #publication(head: Head): NewObject {
+  #publication(head: RestorePointHead): NewObject {
     const key = pointsFolder(head.point.generation) + head.point.id;
     return {
       key,
-      parts: this.#prefixed(PointHeadCodec.encode(head), isWhole(head) ? FORMAT : PARTIAL_FORMAT),
+      parts: this.#prefixed(
+        PointHeadCodec.encode(head),
+        isCompletePoint(head) ? FORMAT : PARTIAL_FORMAT,
+      ),
     };
   }
 
@@ -270,7 +285,7 @@ export class Catalog {
     return [prefix.finish(), body];
   }
 
-  async #read(key: string): Promise<Head | undefined> {
+  async #read(key: string): Promise<RestorePointHead | undefined> {
     const body = await this.#readBody(key);
     return body && this.#decode(key, body);
   }
@@ -289,7 +304,7 @@ export class Catalog {
     return body;
   }
 
-  #decode(key: string, bytes: Uint8Array): Head {
+  #decode(key: string, bytes: Uint8Array): RestorePointHead {
     const { point, ...rest } = PointHeadCodec.decode(bytes);
     if (point === undefined) throw this.#objects.damaged(key, 'it names no point');
     return { point, ...rest };

@@ -16,28 +16,28 @@
 import { StoreError } from '@relevo/base/object-store';
 import type { Random } from '@relevo/base/ports';
 import type { Extent, TailBlock } from '@relevo/rpc/gen/cluster/archive-objects';
-import { partitionsOf } from './backups.ts';
-import { Catalog } from './catalog.ts';
-import type { Head, TopicMarks } from './catalog.ts';
-import { idOf } from './extent-cache.ts';
+import { partitionBackupsOf } from './backups.ts';
+import { RestorePointCatalog } from './catalog.ts';
+import type { RestorePointHead, TopicFlagLookup } from './catalog.ts';
+import { extentId } from './extent-cache.ts';
 import {
-  CLUSTERS,
-  PINS,
-  RELEASED,
+  CLUSTERS_FOLDER,
+  PINS_FOLDER,
+  RELEASED_FOLDER,
   erasedFolder,
   originalKey,
   ownerOfPin,
   pointsFolder,
   redactedFolder,
-  stampOf,
+  parseKeySuffix,
   tailsFolder,
   topicKey,
 } from './keys.ts';
-import type { Scope } from './keys.ts';
-import { inParallel, unavailable, unlessLost } from './objects.ts';
-import type { Objects } from './objects.ts';
-import { Reachable } from './reachable.ts';
-import type { Pointer } from './reachable.ts';
+import type { ObjectKeyScope } from './keys.ts';
+import { inParallel, storeUnavailableError, undefinedIfLost } from './objects.ts';
+import type { ArchiveObjects } from './objects.ts';
+import { ReachableObjects } from './reachable.ts';
+import type { ManifestPointer } from './reachable.ts';
 import { eraseBlocks } from './tails.ts';
 
 /** Garbage collection gives up after this many consecutive operations find the object store unavailable. */
@@ -49,14 +49,14 @@ const ERASED_AT_ONCE = 4;
  * The starting points from which garbage collection finds the objects that are still in use in the
  * object store. They must be read from the metadata after the collection has begun.
  */
-export interface Roots extends Scope {
+export interface GarbageCollectionRoots extends ObjectKeyScope {
   /** The id of the restore point that this cluster was restored from; empty if there is none. */
   readonly restoredFrom: string;
-  readonly pointers: readonly Pointer[];
+  readonly pointers: readonly ManifestPointer[];
   /** The location in the object store of each of this cluster's restore points, oldest first. */
   readonly points: readonly (Extent | undefined)[];
   /** Restore points that are published in the object store, but are not in the cluster metadata. */
-  readonly strays: readonly Head[];
+  readonly strays: readonly RestorePointHead[];
   /** The ids of topics that are permanently deleted from the cluster. */
   readonly purged: Iterable<string>;
   /** Whether the cluster has this topic. A deleted topic counts while it can still be restored. */
@@ -69,12 +69,12 @@ export interface Roots extends Scope {
   readonly erasesInPlace: boolean;
 }
 
-export interface CollectionDeps {
-  readonly objects: Objects;
+export interface GarbageCollectionDeps {
+  readonly objects: ArchiveObjects;
   readonly random: Random;
 }
 
-export interface Collected {
+export interface GarbageCollectionResult {
   readonly deleted: number;
   /**
    * Whether some records of the erased topics had to stay in the object store, because a restored
@@ -95,36 +95,37 @@ export interface Collected {
  * leftover records of permanently deleted topics that no backup lists any more.
  */
 export const collectGarbage = (
-  deps: CollectionDeps,
-  roots: Roots,
+  deps: GarbageCollectionDeps,
+  roots: GarbageCollectionRoots,
   erased?: readonly string[],
-): Promise<Collected> => new Collection(deps, roots).run(erased);
+): Promise<GarbageCollectionResult> => new GarbageCollection(deps, roots).run(erased);
 
-class Collection {
-  readonly #objects: Objects;
+class GarbageCollection {
+  readonly #objects: ArchiveObjects;
   readonly #random: Random;
-  readonly #catalog: Catalog;
-  readonly #roots: Roots;
-  readonly #reachable: Reachable;
+  readonly #catalog: RestorePointCatalog;
+  readonly #roots: GarbageCollectionRoots;
+  readonly #reachable: ReachableObjects;
   #deleted = 0;
   #unanswered = 0;
   #keepsErased = false;
   #failure: string | undefined;
   #erasureFailure: string | undefined;
 
-  constructor({ objects, random }: CollectionDeps, roots: Roots) {
+  constructor({ objects, random }: GarbageCollectionDeps, roots: GarbageCollectionRoots) {
     this.#random = random;
     this.#objects = objects;
-    this.#catalog = new Catalog(objects);
+    this.#catalog = new RestorePointCatalog(objects);
     this.#roots = roots;
-    this.#reachable = new Reachable(objects, roots.generation);
+    this.#reachable = new ReachableObjects(objects, roots.generation);
   }
 
-  async run(erased: readonly string[] | undefined): Promise<Collected> {
+  async run(erased: readonly string[] | undefined): Promise<GarbageCollectionResult> {
     const { generation } = this.#roots;
     const released: string[] = [];
-    for (const folder of await this.#objects.names(RELEASED)) {
-      if (folder === generation) throw unavailable(`the folder ${generation} was released`);
+    for (const folder of await this.#objects.names(RELEASED_FOLDER)) {
+      if (folder === generation)
+        throw storeUnavailableError(`the folder ${generation} was released`);
       if (await this.#attempt(this.#unregister(folder))) released.push(folder);
     }
     const isErased = await this.#catalog.erasures(generation);
@@ -146,15 +147,15 @@ class Collection {
   /**
    * Deletes a decommissioned cluster's restore points, and then its pins (its claims on other
    * clusters' backups). Call it before garbage collection determines which objects are in use. A
-   * concurrent restore then either fails, or is noticed and keeps its objects; see `Catalog.pin`.
+   * concurrent restore then either fails, or is noticed and keeps its objects; see `RestorePointCatalog.pin`.
    */
   async #unregister(folder: string): Promise<void> {
     const objects = this.#objects;
-    await objects.delete(CLUSTERS + folder);
+    await objects.delete(CLUSTERS_FOLDER + folder);
     const ids = await objects.names(pointsFolder(folder));
-    await inParallel(ids, (id) => this.#catalog.withdraw(folder, id));
-    for (const name of await objects.names(PINS))
-      if (ownerOfPin(PINS + name) === folder) await objects.delete(PINS + name);
+    await inParallel(ids, (id) => this.#catalog.unpublish(folder, id));
+    for (const name of await objects.names(PINS_FOLDER))
+      if (ownerOfPin(PINS_FOLDER + name) === folder) await objects.delete(PINS_FOLDER + name);
   }
 
   /**
@@ -175,13 +176,13 @@ class Collection {
     const borrows =
       reachable.problem !== undefined ||
       [...reachable.generations].some((other) => other !== generation);
-    const own = new Map<string, Head | StoreError>();
+    const own = new Map<string, RestorePointHead | StoreError>();
     let pins = await this.#catalog.pins();
     const [, source] =
       [...pins].find(([key, pin]) => ownerOfPin(key) === generation && this.#isSource(pin)) ?? [];
     if (source !== undefined && this.#isSource(source))
       await this.#attempt(this.#unpinTopics(source, isErased, released));
-    const unpinned = new Map<string, TopicMarks>();
+    const unpinned = new Map<string, TopicFlagLookup>();
     for (const owner of new Set([...pins.keys()].map(ownerOfPin)))
       unpinned.set(owner, await this.#catalog.unpinnedBy(owner));
     // A restored cluster writes a pin object to keep its source backup from being deleted. List the
@@ -198,24 +199,24 @@ class Collection {
   }
 
   /** Whether `pin` is readable and names the restore point that this cluster was restored from. */
-  #isSource(pin: Head | StoreError): pin is Head {
+  #isSource(pin: RestorePointHead | StoreError): pin is RestorePointHead {
     return !(pin instanceof StoreError) && pin.point.id === this.#roots.restoredFrom;
   }
 
   /**
    * Records in the object store which topics this cluster no longer needs from `source`, the backup
    * that it was restored from. These are the topics that were deleted here and whose records are no
-   * longer in use. Call it before `Reachable.addPin`, which counts all of `source` as in use.
+   * longer in use. Call it before `ReachableObjects.addPin`, which counts all of `source` as in use.
    */
   async #unpinTopics(
-    source: Head,
-    isErased: TopicMarks,
+    source: RestorePointHead,
+    isErased: TopicFlagLookup,
     released: readonly string[],
   ): Promise<void> {
     const { generation, hasTopic } = this.#roots;
     const folder = source.point.generation;
     const isUnpinned = await this.#catalog.unpinnedBy(generation);
-    const backups = (await unlessLost(partitionsOf(this.#objects, source))) ?? [];
+    const backups = (await undefinedIfLost(partitionBackupsOf(this.#objects, source))) ?? [];
     for (const topicId of new Set(backups.map((backup) => backup.topicId))) {
       if (hasTopic(topicId) || (released.length === 0 && !isErased(topicId))) continue;
       if (!isUnpinned(topicId)) {
@@ -234,7 +235,7 @@ class Collection {
    * restore point which this cluster was restored from has two pins. Returns the keys of this
    * cluster's other pins, which can be deleted.
    */
-  async #renewPins(own: ReadonlyMap<string, Head | StoreError>): Promise<string[]> {
+  async #renewPins(own: ReadonlyMap<string, RestorePointHead | StoreError>): Promise<string[]> {
     const [head, ...copies] = [...own.values()].filter((pin) => this.#isSource(pin));
     // Pins are objects that protect backups from deletion. No readable pin protects the backup that
     // this cluster was restored from, so delete only the readable pins. A damaged pin still gives
@@ -260,7 +261,7 @@ class Collection {
         key,
         this.#roots,
         ({ topicId, position }: TailBlock) => {
-          const isBorrowed = reachable.borrowed.has(idOf({ key: originalKey(key), position }));
+          const isBorrowed = reachable.borrowed.has(extentId({ key: originalKey(key), position }));
           this.#keepsErased ||= isBorrowed && erased?.includes(topicId) === true;
           return (isErased(topicId) || gone.has(topicId)) && !isBorrowed;
         },
@@ -270,7 +271,7 @@ class Collection {
       const original = originalKey(key);
       // Keep the cluster's newest heartbeat object. Also keep objects with fixed keys (no random
       // suffix), such as the root objects of restore points.
-      if (key === lastHeartbeat || stampOf(original) === undefined) return;
+      if (key === lastHeartbeat || parseKeySuffix(original) === undefined) return;
       const goneTopic = goneByKey.get(key.split('/')[2] ?? '');
       const isGone = goneTopic !== undefined;
       const mayHoldErased = erased !== undefined && original.startsWith(tailsFolder(generation));
@@ -300,7 +301,7 @@ class Collection {
       const tails = page.filter(({ key }) => originalKey(key).startsWith(tailsFolder(folder)));
       await inParallel(tails, ({ key }) => this.#redactReleased(key), ERASED_AT_ONCE);
     }
-    if (isEmpty) await this.#attempt(this.#delete(RELEASED + folder));
+    if (isEmpty) await this.#attempt(this.#delete(RELEASED_FOLDER + folder));
   }
 
   /** Overwrites the records of erased topics with zeros, in an object of a decommissioned cluster. */
@@ -314,7 +315,8 @@ class Collection {
     // the objects of a decommissioned one, and their counters differ. So use the last version + 1.
     const round = key === original ? 0 : Number(key.slice(redactedFolder(original).length)) + 1;
     const isErased = ({ topicId, position }: TailBlock): boolean =>
-      reachable.unpinned.has(topicId) && !reachable.borrowed.has(idOf({ key: original, position }));
+      reachable.unpinned.has(topicId) &&
+      !reachable.borrowed.has(extentId({ key: original, position }));
     await this.#attempt(
       eraseBlocks(
         this.#objects,
@@ -337,14 +339,14 @@ class Collection {
    * it.
    */
   #partsInUse(key: string): ReadonlyMap<number, number> | undefined {
-    const isNew = (stampOf(key)?.round ?? Infinity) >= this.#roots.round;
+    const isNew = (parseKeySuffix(key)?.round ?? Infinity) >= this.#roots.round;
     if (isNew || this.#reachable.mayHave(key, false)) return undefined;
     return this.#reachable.tailParts?.get(key) ?? new Map();
   }
 
   #isOld(key: string): boolean {
     const limit = this.#roots.round - 1;
-    return (stampOf(key)?.round ?? Infinity) < limit;
+    return (parseKeySuffix(key)?.round ?? Infinity) < limit;
   }
 
   async #delete(key: string): Promise<void> {

@@ -9,7 +9,7 @@
  */
 import type { Ports } from '@relevo/base/ports';
 import type { Extent } from '@relevo/rpc/gen/cluster/archive-objects';
-import { Loading, untilLoaded } from './loading.ts';
+import { PendingLoad, untilLoaded } from './loading.ts';
 
 const UNREAD_MS = 2000;
 /** How long a failed download stays cached. Until then, readers get its error instead of a new attempt. */
@@ -52,15 +52,15 @@ export class ExtentCache<Value extends object> {
 
   /** Whether the extent is cached or is being loaded. */
   has(extent: Extent): boolean {
-    return this.#find(idOf(extent)) !== undefined;
+    return this.#find(extentId(extent)) !== undefined;
   }
 
-  /** Returns the cached value, or `Loading` if it must be downloaded first. Rethrows a recent download error. */
-  peek(extent: Extent): Value | Loading {
-    const id = idOf(extent);
+  /** Returns the cached value, or `PendingLoad` if it must be downloaded first. Rethrows a recent download error. */
+  peek(extent: Extent): Value | PendingLoad {
+    const id = extentId(extent);
     const entry = this.#find(id) ?? this.#load(extent, this.#bytesMax);
-    if (entry === undefined) return new Loading(this.#untilRoom());
-    if (entry.outcome === undefined) return new Loading(entry.loaded);
+    if (entry === undefined) return new PendingLoad(this.#untilRoom());
+    if (entry.outcome === undefined) return new PendingLoad(entry.loaded);
     this.#use(id, entry);
     if ('error' in entry.outcome) throw entry.outcome.error;
     return entry.outcome.value;
@@ -90,7 +90,7 @@ export class ExtentCache<Value extends object> {
     const { clock, load } = this.#deps;
     const bytes = extent.length + ENTRY_BYTES;
     if (!this.#makeRoom(bytes, unreadMax)) return undefined;
-    const id = idOf(extent);
+    const id = extentId(extent);
     const settle = (outcome: NonNullable<Entry<Value>['outcome']>): void => {
       entry.outcome = outcome;
       entry.loadedMs = clock.monotonicMs();
@@ -144,5 +144,5 @@ export class ExtentCache<Value extends object> {
   }
 }
 
-export const idOf = ({ key, position }: Pick<Extent, 'key' | 'position'>): string =>
+export const extentId = ({ key, position }: Pick<Extent, 'key' | 'position'>): string =>
   `${key}@${position}`;

@@ -2,20 +2,20 @@
 import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { StoreError } from '@relevo/base/object-store';
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import type { ClusterFolder, ReleaseFolderResponse } from '@relevo/rpc/gen/client/backups';
 import { PointTopicsCodec } from '@relevo/rpc/gen/cluster/archive-objects';
-import { Catalog } from './catalog.ts';
-import type { Head } from './catalog.ts';
-import { CLUSTERS, PINS, RELEASED, ownerOfPin, pointsFolder } from './keys.ts';
-import { unlessLost } from './objects.ts';
-import type { Objects } from './objects.ts';
+import { RestorePointCatalog } from './catalog.ts';
+import type { RestorePointHead } from './catalog.ts';
+import { CLUSTERS_FOLDER, PINS_FOLDER, RELEASED_FOLDER, ownerOfPin, pointsFolder } from './keys.ts';
+import { undefinedIfLost } from './objects.ts';
+import type { ArchiveObjects } from './objects.ts';
 
 /** A cluster that writes no heartbeats is assumed to be running for this long after its last backup. */
 const POINT_LIFE_MS = 24 * 3_600_000;
 
 /** The cluster that is listing the object store. `generation` is the name of its own folder there. */
-export interface Viewer {
+export interface ListingCluster {
   readonly generation: string;
   readonly nowMs: number;
 }
@@ -25,12 +25,15 @@ interface Survey {
   readonly hasHeartbeat: boolean;
   readonly aliveUntilMs: number;
   /** The cluster's newest restore point, plus any restore point that the cluster was restored from. */
-  readonly heads: readonly Head[];
+  readonly heads: readonly RestorePointHead[];
   /** The folder names of the clusters that protect one of this cluster's restore points from deletion. */
   readonly pinnedBy: readonly string[];
 }
 
-export async function listFolders(objects: Objects, viewer: Viewer): Promise<ClusterFolder[]> {
+export async function listFolders(
+  objects: ArchiveObjects,
+  viewer: ListingCluster,
+): Promise<ClusterFolder[]> {
   const folders: ClusterFolder[] = [];
   for (const generation of await generationsIn(objects))
     folders.push((await survey(objects, generation, viewer)).folder);
@@ -40,13 +43,13 @@ export async function listFolders(objects: Objects, viewer: Viewer): Promise<Clu
 }
 
 /** Previews the deletion of another cluster's backups. Rejects if that cluster seems to be running. */
-export async function planRelease(
-  objects: Objects,
+export async function planFolderRelease(
+  objects: ArchiveObjects,
   generation: string,
-  viewer: Viewer,
+  viewer: ListingCluster,
 ): Promise<ReleaseFolderResponse> {
   if (!(await generationsIn(objects)).includes(generation)) {
-    const what = `${objects.location} has no folder "${printable(generation.slice(0, 100))}"`;
+    const what = `${objects.location} has no folder "${escapeControlCharacters(generation.slice(0, 100))}"`;
     throw new ApiError('RESOURCE_NOT_FOUND', `${what}: see "relevo backup folders"`);
   }
   if (generation === viewer.generation)
@@ -85,15 +88,16 @@ export async function planRelease(
  * some of its topic ids.
  */
 export async function relatedFolders(
-  objects: Objects,
+  objects: ArchiveObjects,
   { generation, clusterId }: Pick<ClusterFolder, 'generation' | 'clusterId'>,
   isOwnTopic: (topicId: string) => boolean,
 ): Promise<string[]> {
-  const catalog = new Catalog(objects);
+  const catalog = new RestorePointCatalog(objects);
   const pins = await intactPins(catalog);
   const isRelated = async (other: string): Promise<boolean> => {
     const identity =
-      (await objects.find(RELEASED + other)) ?? (await objects.find(CLUSTERS + other));
+      (await objects.find(RELEASED_FOLDER + other)) ??
+      (await objects.find(CLUSTERS_FOLDER + other));
     if (identity && utf8Decode(identity).trim() === clusterId) return true;
     const heads = pins
       .filter(({ owner, head }) => owner === other || head.point.generation === other)
@@ -112,26 +116,36 @@ export async function relatedFolders(
   };
   const related: string[] = [];
   for (const other of await generationsIn(objects))
-    if (other !== generation && ((await unlessLost(isRelated(other))) ?? true)) related.push(other);
+    if (other !== generation && ((await undefinedIfLost(isRelated(other))) ?? true))
+      related.push(other);
   return related;
 }
 
 /** Lists which cluster protects (pins) which restore point. Skips damaged pins and duplicate copies. */
-async function intactPins(catalog: Catalog): Promise<{ owner: string; head: Head }[]> {
+async function intactPins(
+  catalog: RestorePointCatalog,
+): Promise<{ owner: string; head: RestorePointHead }[]> {
   const pins = [...(await catalog.pins())].flatMap(([key, head]) =>
     head instanceof StoreError ? [] : { owner: ownerOfPin(key), head },
   );
   return [...new Map(pins.map((pin) => [pin.owner + pin.head.point.id, pin])).values()];
 }
 
-async function generationsIn(objects: Objects): Promise<string[]> {
-  const owners = (await objects.names(PINS)).map((name) => ownerOfPin(PINS + name));
-  const named = [...(await objects.names(CLUSTERS)), ...(await objects.names(RELEASED))];
+async function generationsIn(objects: ArchiveObjects): Promise<string[]> {
+  const owners = (await objects.names(PINS_FOLDER)).map((name) => ownerOfPin(PINS_FOLDER + name));
+  const named = [
+    ...(await objects.names(CLUSTERS_FOLDER)),
+    ...(await objects.names(RELEASED_FOLDER)),
+  ];
   return [...new Set([...named, ...owners])].sort();
 }
 
-async function survey(objects: Objects, generation: string, viewer: Viewer): Promise<Survey> {
-  const catalog = new Catalog(objects);
+async function survey(
+  objects: ArchiveObjects,
+  generation: string,
+  viewer: ListingCluster,
+): Promise<Survey> {
+  const catalog = new RestorePointCatalog(objects);
   const size = { objects: 0, bytes: 0 };
   for await (const page of objects.list(`${generation}/`)) {
     size.objects += page.length;
@@ -140,7 +154,7 @@ async function survey(objects: Objects, generation: string, viewer: Viewer): Pro
   const pins = await intactPins(catalog);
   const pinned = pins.filter(({ owner }) => owner === generation).map(({ head }) => head);
   const ids = await objects.names(pointsFolder(generation));
-  const last = await unlessLost(catalog.published(generation, ids.at(-1) ?? 'none'));
+  const last = await undefinedIfLost(catalog.published(generation, ids.at(-1) ?? 'none'));
   const lastPointMs = last?.point.timeMs ?? 0;
   const heartbeat = await catalog.lastHeartbeat(generation);
   // If the cluster made a restore point after its last heartbeat had expired, it runs a version
@@ -148,8 +162,8 @@ async function survey(objects: Objects, generation: string, viewer: Viewer): Pro
   // stopped.
   const isCurrent = heartbeat !== undefined && heartbeat.aliveUntilMs >= lastPointMs;
   const aliveUntilMs = isCurrent ? heartbeat.aliveUntilMs : lastPointMs + POINT_LIFE_MS;
-  const released = await objects.find(RELEASED + generation);
-  const identity = released ?? (await objects.find(CLUSTERS + generation));
+  const released = await objects.find(RELEASED_FOLDER + generation);
+  const identity = released ?? (await objects.find(CLUSTERS_FOLDER + generation));
   let state = viewer.nowMs < aliveUntilMs ? 'alive' : 'silent';
   if (generation === viewer.generation) state = 'own';
   if (released !== undefined) state = 'released';
@@ -157,7 +171,7 @@ async function survey(objects: Objects, generation: string, viewer: Viewer): Pro
     folder: {
       ...size,
       generation,
-      clusterId: identity ? printable(utf8Decode(identity).trim()) : '',
+      clusterId: identity ? escapeControlCharacters(utf8Decode(identity).trim()) : '',
       state,
       lastSeenMs: Math.max(heartbeat?.timeMs ?? 0, lastPointMs),
       points: ids.length,
@@ -172,8 +186,13 @@ async function survey(objects: Objects, generation: string, viewer: Viewer): Pro
   };
 }
 
-async function topicsOf(objects: Objects, heads: readonly Head[]): Promise<string[]> {
-  const lists = heads.map(({ topics }) => unlessLost(objects.decode(topics, PointTopicsCodec)));
+async function topicsOf(
+  objects: ArchiveObjects,
+  heads: readonly RestorePointHead[],
+): Promise<string[]> {
+  const lists = heads.map(({ topics }) =>
+    undefinedIfLost(objects.decode(topics, PointTopicsCodec)),
+  );
   const names = (await Promise.all(lists)).flatMap((list) => [...(list?.names.values() ?? [])]);
   return [...new Set(names)].sort();
 }

@@ -5,19 +5,19 @@ import type { Random } from '@relevo/base/ports';
  * What the keys of new objects are built from: the cluster's folder in the object store
  * (`generation`), and the number of its current garbage collection round.
  */
-export interface Scope {
+export interface ObjectKeyScope {
   readonly generation: string;
   readonly round: number;
 }
 
-export interface PartitionKey {
+export interface ArchivedPartitionId {
   readonly topicId: string;
   readonly partition: number;
 }
 
-export const CLUSTERS = 'clusters/';
-export const PINS = 'pins/';
-export const RELEASED = 'released/';
+export const CLUSTERS_FOLDER = 'clusters/';
+export const PINS_FOLDER = 'pins/';
+export const RELEASED_FOLDER = 'released/';
 
 export const pointsFolder = (generation: string): string => `${generation}/points/`;
 export const erasedFolder = (generation: string): string => `${generation}/erased/`;
@@ -31,13 +31,13 @@ export const heartbeatsFolder = (generation: string): string => `${generation}/h
 export const generationOf = (key: string): string => key.slice(0, key.indexOf('/'));
 
 /** Given the key of an object in `pins/`, returns the folder name of the cluster that wrote it. */
-export const ownerOfPin = (key: string): string => key.slice(PINS.length, key.indexOf('-'));
+export const ownerOfPin = (key: string): string => key.slice(PINS_FOLDER.length, key.indexOf('-'));
 
 /** Given the key of an object with uploaded records, returns the key of the backup copy of its index pages. */
 export const indexCopyKey = (key: string): string => key.replace('/ranges/', '/indexes/');
 
 /** The folder for spare copies of the index page that starts at byte `position` of the object `key`. */
-export const sparesFolder = (key: string, position: number): string =>
+export const spareIndexPagesFolder = (key: string, position: number): string =>
   `${indexCopyKey(key)}-spare-${position}/`;
 
 /** The folder for copies of the object `key` in which the records of erased topics are replaced by zeros. */
@@ -68,36 +68,39 @@ export function topicKey(topicId: string): string {
  * Returns an object key that no other upload attempt uses, so that a delayed write overwrites
  * nothing.
  */
-export const uniqueKey = (prefix: string, { round }: Scope, random: Random): string =>
-  `${prefix}-${round}-${randomHex(random, 6)}`;
+export const uniqueObjectKey = (
+  prefix: string,
+  { round }: ObjectKeyScope,
+  random: Random,
+): string => `${prefix}-${round}-${randomHex(random, 6)}`;
 
-export function rangeKey(
-  scope: Scope,
-  at: PartitionKey & { readonly offset: number; readonly leaderEpoch: number },
+export function rangeObjectKey(
+  scope: ObjectKeyScope,
+  at: ArchivedPartitionId & { readonly offset: number; readonly leaderEpoch: number },
   random: Random,
 ): string {
   const folder = `${rangesFolder(scope.generation)}${topicKey(at.topicId)}/${at.partition}`;
-  return uniqueKey(`${folder}/${at.offset}-${at.leaderEpoch}`, scope, random);
+  return uniqueObjectKey(`${folder}/${at.offset}-${at.leaderEpoch}`, scope, random);
 }
 
 /** Parses the first record offset from the key of an object with uploaded records. */
-export const firstOffsetOf = (key: string): number =>
+export const firstOffsetOfKey = (key: string): number =>
   Number.parseInt(key.slice(key.lastIndexOf('/') + 1), 10);
 
 /**
  * Parses the `-ROUND-RANDOM` suffix of an object key. ROUND is the number of the garbage collection
  * round in which the upload began. Returns undefined if the key has no such suffix.
  */
-export function stampOf(key: string): { round: number; random: number } | undefined {
+export function parseKeySuffix(key: string): { round: number; random: number } | undefined {
   const [, round, random] = /-(\d+)-([\da-f]{12})$/.exec(key) ?? [];
   if (random === undefined) return undefined;
   return { round: Number(round), random: Number.parseInt(random, 16) };
 }
 
-export function newPointId(wallMs: number, random: Random): string {
+export function newRestorePointId(wallMs: number, random: Random): string {
   // oxlint-disable-next-line no-restricted-globals -- it only formats the given time
   const time = new Date(wallMs).toISOString().slice(0, 19);
   return `${time.replaceAll(/[-:]/g, '').replace('T', '-')}-${randomHex(random, 4)}`;
 }
 
-export const isPointId = (text: string): boolean => /^\d{8}-\d{6}-[\da-f]{8}$/.test(text);
+export const isRestorePointId = (text: string): boolean => /^\d{8}-\d{6}-[\da-f]{8}$/.test(text);

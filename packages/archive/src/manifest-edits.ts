@@ -8,13 +8,19 @@ import {
   manifestEntry,
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Manifest, ManifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
-import { RANGE, bytesOf, walk, withRange, within } from './manifest.ts';
-import type { ReadPage } from './manifest.ts';
-import { ObjectBuilder, unlessLost } from './objects.ts';
-import type { Objects } from './objects.ts';
+import {
+  RANGE_LEVEL,
+  totalEntryBytes,
+  walkManifest,
+  addRangeToManifest,
+  entriesInRange,
+} from './manifest.ts';
+import type { ManifestPageReader } from './manifest.ts';
+import { ObjectBuilder, undefinedIfLost } from './objects.ts';
+import type { ArchiveObjects } from './objects.ts';
 import { addBlock, finishRange } from './range-writer.ts';
 import type { FinishedRange } from './range-writer.ts';
-import { problemOf } from './read-back.ts';
+import { checkExtent } from './read-back.ts';
 import { sliceBatches } from './remote-logs.ts';
 import type { RemoteLog } from './remote-logs.ts';
 
@@ -23,21 +29,21 @@ import type { RemoteLog } from './remote-logs.ts';
  * can resume there. Returns the new root page, without a producer snapshot. References to
  * unreadable index pages are kept, because an operator may still recover those pages.
  */
-export async function truncatedRoot(
-  objects: Objects,
+export async function truncatedManifestRoot(
+  objects: ArchiveObjects,
   { manifest: extent, startOffset }: RemoteLog,
   upTo: number,
   nowMs: number,
 ): Promise<Manifest> {
   const truncated = async (entries: readonly ManifestEntry[]): Promise<ManifestEntry[]> => {
-    const kept = within(entries, startOffset, upTo);
+    const kept = entriesInRange(entries, startOffset, upTo);
     const last = kept.at(-1);
-    if (last === undefined || last.height === RANGE) return kept;
-    const page = await unlessLost(objects.decode(last.extent, ManifestCodec));
+    if (last === undefined || last.height === RANGE_LEVEL) return kept;
+    const page = await undefinedIfLost(objects.decode(last.extent, ManifestCodec));
     return page ? [...kept.slice(0, -1), ...(await truncated(page.entries))] : kept;
   };
   const lostRoot = manifestEntry({
-    height: RANGE + 1,
+    height: RANGE_LEVEL + 1,
     extent,
     startOffset,
     endOffset: upTo,
@@ -45,7 +51,7 @@ export async function truncatedRoot(
     endsMs: nowMs,
   });
   const root =
-    (await unlessLost(objects.decode(extent, ManifestCodec))) ??
+    (await undefinedIfLost(objects.decode(extent, ManifestCodec))) ??
     newManifest({ entries: [lostRoot] });
   return {
     ...root,
@@ -56,26 +62,26 @@ export async function truncatedRoot(
 }
 
 /** The index of a partition's uploaded records from `startOffset` on, and the encoded producer state. */
-export interface ManifestRest {
+export interface ManifestSuffix {
   readonly startOffset: number;
   readonly root: Manifest;
   readonly producers: Uint8Array;
 }
 
 /** Returns the part of a partition's manifest that lists the uploads starting at or after offset `from`. */
-export async function restOf(
-  objects: Objects,
+export async function manifestSuffix(
+  objects: ArchiveObjects,
   { manifest }: RemoteLog,
   from: number,
-): Promise<ManifestRest | undefined> {
-  const read: ReadPage = (extent) => objects.decode(extent, ManifestCodec);
+): Promise<ManifestSuffix | undefined> {
+  const read: ManifestPageReader = (extent) => objects.decode(extent, ManifestCodec);
   const isEarlier = ({ startOffset }: ManifestEntry): boolean => startOffset < from;
   const entries: ManifestEntry[] = [];
-  for await (const entry of walk(
+  for await (const entry of walkManifest(
     read,
     manifest,
     from,
-    (one) => one.height > RANGE && isEarlier(one),
+    (one) => one.height > RANGE_LEVEL && isEarlier(one),
   ))
     if (!isEarlier(entry)) entries.push(entry);
   if (entries[0] === undefined) return undefined;
@@ -85,10 +91,10 @@ export async function restOf(
 }
 
 /** Concatenates two indexes of a partition's uploaded records, `manifest` and then `rest`, into a new object. */
-export async function joinedWith(
-  objects: Objects,
+export async function concatManifests(
+  objects: ArchiveObjects,
   { manifest }: RemoteLog,
-  rest: ManifestRest,
+  rest: ManifestSuffix,
   key: string,
 ): Promise<FinishedRange> {
   const { entries } = await objects.decode(manifest, ManifestCodec);
@@ -106,12 +112,12 @@ export async function joinedWith(
  * state instead of failing. Returns undefined if no such repair is needed.
  */
 export async function withoutLostProducers(
-  objects: Objects,
+  objects: ArchiveObjects,
   { manifest }: RemoteLog,
   key: string,
 ): Promise<FinishedRange | undefined> {
-  const root = await unlessLost(objects.decode(manifest, ManifestCodec));
-  if (!root?.producers || (await problemOf({ objects }, root.producers)) === '') return undefined;
+  const root = await undefinedIfLost(objects.decode(manifest, ManifestCodec));
+  if (!root?.producers || (await checkExtent({ objects }, root.producers)) === '') return undefined;
   return finishRange(new ObjectBuilder(key, objects.crc32c), [], { ...root, producers: undefined });
 }
 
@@ -120,15 +126,21 @@ export async function withoutLostProducers(
  * below the log start offset. The old object can then be garbage-collected.
  */
 export async function trimFirstRange(
-  objects: Objects,
+  objects: ArchiveObjects,
   { manifest, startOffset }: RemoteLog,
   first: ManifestEntry,
   { key, nowMs }: { readonly key: string; readonly nowMs: number },
 ): Promise<FinishedRange> {
-  const read: ReadPage = (extent) => objects.decode(extent, ManifestCodec);
+  const read: ManifestPageReader = (extent) => objects.decode(extent, ManifestCodec);
   const object = new ObjectBuilder(key, objects.crc32c);
   const blocks: ManifestEntry[] = [];
-  for await (const block of walk(read, first.extent, startOffset, undefined, first.endOffset)) {
+  for await (const block of walkManifest(
+    read,
+    first.extent,
+    startOffset,
+    undefined,
+    first.endOffset,
+  )) {
     const batches = sliceBatches(await objects.read(block.extent), startOffset);
     blocks.push({
       ...block,
@@ -137,11 +149,12 @@ export async function trimFirstRange(
       startOffset: Math.max(startOffset, block.startOffset),
     });
   }
-  const entries = withRange([], blocks, object);
+  const entries = addRangeToManifest([], blocks, object);
   const listsFirst = (entry: ManifestEntry): boolean => entry.startOffset < first.endOffset;
-  for await (const entry of walk(read, manifest, first.endOffset, listsFirst)) entries.push(entry);
+  for await (const entry of walkManifest(read, manifest, first.endOffset, listsFirst))
+    entries.push(entry);
   const root = await objects.decode(manifest, ManifestCodec);
-  const snapshot = root.producers && (await unlessLost(objects.read(root.producers)));
+  const snapshot = root.producers && (await undefinedIfLost(objects.read(root.producers)));
   const producers = snapshot && object.add(snapshot);
   return finishRange(object, blocks, { ...root, entries, producers, refreshedMs: nowMs });
 }
@@ -158,18 +171,20 @@ export interface RewoundManifest extends FinishedRange {
  * Readers always get whole blocks of batches, so the last block is replaced by a shortened copy.
  */
 export async function rewoundManifest(
-  objects: Objects,
+  objects: ArchiveObjects,
   log: RemoteLog & { readonly endOffset: number },
   keyAt: (offset: number) => string,
   nowMs: number,
 ): Promise<RewoundManifest> {
-  const read: ReadPage = (extent) => objects.decode(extent, ManifestCodec);
+  const read: ManifestPageReader = (extent) => objects.decode(extent, ManifestCodec);
   const upTo = log.endOffset as Offset;
-  const found = await unlessLost(walk(read, log.manifest, upTo - 1, undefined, upTo).next());
+  const found = await undefinedIfLost(
+    walkManifest(read, log.manifest, upTo - 1, undefined, upTo).next(),
+  );
   const last = found?.done === false ? found.value : undefined;
-  const stored = last && (await unlessLost(objects.read(last.extent)));
+  const stored = last && (await undefinedIfLost(objects.read(last.extent)));
   const startOffset = stored ? Math.max(last.startOffset, log.startOffset) : upTo;
-  const root = await truncatedRoot(objects, log, upTo, nowMs);
+  const root = await truncatedManifestRoot(objects, log, upTo, nowMs);
   const object = new ObjectBuilder(keyAt(startOffset), objects.crc32c);
   const blocks: ManifestEntry[] = [];
   if (stored) {
@@ -181,12 +196,12 @@ export async function rewoundManifest(
     const aborted = last.aborted.filter(({ firstOffset }) => firstOffset < upTo);
     blocks.push(addBlock(object, { startOffset, batches, aborted }, nowMs));
   }
-  const kept = within(root.entries, log.startOffset, startOffset);
-  const entries = stored ? withRange(kept, blocks, object) : kept;
+  const kept = entriesInRange(root.entries, log.startOffset, startOffset);
+  const entries = stored ? addRangeToManifest(kept, blocks, object) : kept;
   return {
     ...finishRange(object, blocks, { ...root, entries }),
     lastEpoch: root.epochs.at(-1)?.epoch ?? -1,
-    bytes: bytesOf(entries),
+    bytes: totalEntryBytes(entries),
     isWhole: blocks[0]?.endOffset === upTo && root.gapsBelow <= upTo,
   };
 }

@@ -16,16 +16,16 @@ import { ManifestPageCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent, ManifestEntry, ManifestPage } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ObjectBuilder } from './objects.ts';
 
-export const BLOCK = 0;
-export const RANGE = 1;
+export const BLOCK_LEVEL = 0;
+export const RANGE_LEVEL = 1;
 const PAGE_ENTRIES = 64;
 
-export type ReadPage = (extent: Extent) => Promise<ManifestPage>;
+export type ManifestPageReader = (extent: Extent) => Promise<ManifestPage>;
 
 export const extentOf = ({ extent }: ManifestEntry): Extent =>
   defined(extent, 'the extent of a manifest entry');
 
-export const bytesOf = (entries: readonly { readonly bytes: number }[]): number =>
+export const totalEntryBytes = (entries: readonly { readonly bytes: number }[]): number =>
   entries.reduce((sum, { bytes }) => sum + bytes, 0);
 
 /**
@@ -33,7 +33,7 @@ export const bytesOf = (entries: readonly { readonly bytes: number }[]): number 
  * describes the range's batches. Writes the new pages into `object`, and returns the entries of the
  * new root.
  */
-export function withRange(
+export function addRangeToManifest(
   root: readonly ManifestEntry[],
   blocks: readonly ManifestEntry[],
   object: ObjectBuilder,
@@ -54,7 +54,7 @@ function addPage(entries: readonly ManifestEntry[], object: ObjectBuilder): Mani
     extent: object.add(ManifestPageCodec.encode({ entries })),
     startOffset,
     endOffset: highest('endOffset'),
-    bytes: bytesOf(entries),
+    bytes: totalEntryBytes(entries),
     maxTimestamp: highest('maxTimestamp'),
     endsMs: highest('endsMs'),
     aborted: [],
@@ -65,22 +65,22 @@ function addPage(entries: readonly ManifestEntry[], object: ObjectBuilder): Mani
  * Walks the manifest tree in offset order, and yields the entries that end above offset `from`.
  * Descends into an inner entry if `opens` returns true for it; otherwise yields that entry itself.
  */
-export async function* walk(
-  read: ReadPage,
+export async function* walkManifest(
+  read: ManifestPageReader,
   page: Extent | undefined,
   from: number,
   opens: (entry: ManifestEntry) => boolean = () => true,
   upTo: number = Infinity,
 ): AsyncGenerator<ManifestEntry> {
   if (page === undefined) return;
-  for (const entry of within((await read(page)).entries, from, upTo)) {
-    if (entry.height === BLOCK || !opens(entry)) yield entry;
-    else yield* walk(read, entry.extent, from, opens, entry.endOffset);
+  for (const entry of entriesInRange((await read(page)).entries, from, upTo)) {
+    if (entry.height === BLOCK_LEVEL || !opens(entry)) yield entry;
+    else yield* walkManifest(read, entry.extent, from, opens, entry.endOffset);
   }
 }
 
 /** The entries with offsets between `from` and `upTo`. The last one is cut off at `upTo`. */
-export const within = (
+export const entriesInRange = (
   entries: readonly ManifestEntry[],
   from: number,
   upTo: number,

@@ -6,9 +6,9 @@ import { RpcError } from '@relevo/base/ports';
 import type { Codec, Counter, Crc32c, Ports } from '@relevo/base/ports';
 import type { Extent } from '@relevo/rpc/gen/cluster/archive-objects';
 import { partOfIndexCopy } from './index-copy.ts';
-import { indexCopyKey, redactedFolder, sparesFolder } from './keys.ts';
+import { indexCopyKey, redactedFolder, spareIndexPagesFolder } from './keys.ts';
 
-export interface ObjectsDeps extends Pick<Ports, 'metrics' | 'crc32c'> {
+export interface ArchiveObjectsDeps extends Pick<Ports, 'metrics' | 'crc32c'> {
   /** The object store that the setting `archive.store` names. If there is none, all reads and writes fail. */
   readonly objectStore?: ObjectStore | undefined;
 }
@@ -37,7 +37,7 @@ export class ObjectBuilder {
 
 export type NewObject = Pick<ObjectBuilder, 'key' | 'parts'>;
 
-export class Objects {
+export class ArchiveObjects {
   /** Where the object store is; empty if this node has none. */
   readonly location: string;
   readonly crc32c: Crc32c;
@@ -47,7 +47,7 @@ export class Objects {
   readonly #uploaded: Counter;
   readonly #downloaded: Counter;
 
-  constructor({ objectStore, metrics, crc32c }: ObjectsDeps) {
+  constructor({ objectStore, metrics, crc32c }: ArchiveObjectsDeps) {
     this.location = objectStore?.location ?? '';
     this.crc32c = crc32c;
     this.#store = objectStore;
@@ -89,7 +89,7 @@ export class Objects {
   }
 
   /** Stores an object unless its key is taken, because some buckets refuse to replace one. */
-  async putOnce(object: NewObject): Promise<void> {
+  async putIfAbsent(object: NewObject): Promise<void> {
     if ((await this.find(object.key)) === undefined) await this.put(object);
   }
 
@@ -104,7 +104,9 @@ export class Objects {
     try {
       return await this.#readExtent(extent, into);
     } catch (error) {
-      const copy = isLost(error) ? await unlessLost(this.#readCopy(extent)) : undefined;
+      const copy = isMissingOrDamaged(error)
+        ? await undefinedIfLost(this.#readCopy(extent))
+        : undefined;
       if (copy !== undefined) return copy;
       if (error instanceof StoreError && error.code === 'NOT_FOUND') this.#errors.NOT_FOUND.add(1);
       throw error;
@@ -117,7 +119,7 @@ export class Objects {
 
   /** Returns an index page's bytes if exactly one of its stored copies is intact; otherwise undefined. */
   async onlyCopyOf(page: Extent): Promise<Uint8Array | undefined> {
-    let only = await unlessLost(this.#readExtent(page));
+    let only = await undefinedIfLost(this.#readExtent(page));
     for await (const bytes of this.#copiesOfPage(page)) {
       if (only !== undefined) return undefined;
       only = bytes;
@@ -182,7 +184,7 @@ export class Objects {
     const copy = await this.find(indexCopyKey(page.key));
     const bytes = copy && partOfIndexCopy(copy, page);
     if (bytes && this.crc32c(bytes) === page.crc) yield bytes;
-    const folder = sparesFolder(page.key, page.position);
+    const folder = spareIndexPagesFolder(page.key, page.position);
     for (const name of await this.names(folder)) {
       const spare = await this.find(folder + name);
       if (spare && this.crc32c(spare) === page.crc) yield spare;
@@ -217,12 +219,12 @@ export class Objects {
 }
 
 /** Whether trying again cannot help, because an object is missing or damaged. */
-export const isLost = (error: unknown): error is StoreError =>
+export const isMissingOrDamaged = (error: unknown): error is StoreError =>
   error instanceof StoreError && (error.code === 'NOT_FOUND' || error.code === 'DAMAGED');
 
-export const unlessLost = <Result>(work: Promise<Result>): Promise<Result | undefined> =>
+export const undefinedIfLost = <Result>(work: Promise<Result>): Promise<Result | undefined> =>
   work.catch((error: unknown) => {
-    if (isLost(error)) return undefined;
+    if (isMissingOrDamaged(error)) return undefined;
     throw error;
   });
 
@@ -232,11 +234,11 @@ const unlessMissing = <Result>(work: Promise<Result>): Promise<Result | undefine
     throw error;
   });
 
-export const unavailable = (message: string): ApiError =>
+export const storeUnavailableError = (message: string): ApiError =>
   new ApiError('ARCHIVE_UNAVAILABLE', message);
 
 /** Returns the message of an expected error (StoreError, ApiError or RpcError). Rethrows any other error. */
-export function failureOf(error: unknown): string {
+export function expectedErrorMessage(error: unknown): string {
   if (error instanceof StoreError || error instanceof ApiError || error instanceof RpcError)
     return error.message;
   throw error;

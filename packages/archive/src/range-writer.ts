@@ -22,7 +22,7 @@ import type {
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import { encodeIndexCopy } from './index-copy.ts';
 import { indexCopyKey } from './keys.ts';
-import { BLOCK, RANGE, bytesOf, withRange } from './manifest.ts';
+import { BLOCK_LEVEL, RANGE_LEVEL, totalEntryBytes, addRangeToManifest } from './manifest.ts';
 import { ObjectBuilder } from './objects.ts';
 import type { NewObject } from './objects.ts';
 
@@ -36,13 +36,13 @@ export const BLOCK_BYTES: number = 1024 * 1024;
  * Consecutive whole batches that are stored and read as one unit in the object store. The first
  * batch may begin before `startOffset`.
  */
-export interface Block {
+export interface BatchBlock {
   readonly startOffset: number;
   readonly batches: Uint8Array;
   readonly aborted: readonly AbortedSpan[];
 }
 
-export function addBlock(object: ObjectBuilder, block: Block, nowMs: number): ManifestEntry {
+export function addBlock(object: ObjectBuilder, block: BatchBlock, nowMs: number): ManifestEntry {
   const { startOffset, batches, aborted } = block;
   let endOffset = startOffset;
   let maxTimestamp = -1;
@@ -51,7 +51,7 @@ export function addBlock(object: ObjectBuilder, block: Block, nowMs: number): Ma
     maxTimestamp = Math.max(maxTimestamp, maxTimestampAt(batches, at));
   }
   return {
-    height: BLOCK,
+    height: BLOCK_LEVEL,
     extent: object.add(batches),
     bytes: batches.length,
     startOffset,
@@ -63,7 +63,7 @@ export function addBlock(object: ObjectBuilder, block: Block, nowMs: number): Ma
 }
 
 /** The state of the local log at the end of an upload. It is needed to update the index of uploads. */
-export interface LogFacts {
+export interface LogStateAtUpload {
   readonly startOffset: number;
   readonly gapsBelow: number;
   readonly knowsProducer: (id: ProducerId) => boolean;
@@ -95,7 +95,7 @@ export class RangeWriter {
   }
 
   /** Adds a block of batches to the object being built, and returns the offset after the block. */
-  add(block: Block, nowMs: number): number {
+  add(block: BatchBlock, nowMs: number): number {
     const { batches } = block;
     let offset = block.startOffset;
     for (const { at } of batchesOf(batches)) {
@@ -113,14 +113,14 @@ export class RangeWriter {
    * Adds the new root of the manifest, the index of the partition's uploaded records, and returns
    * what must be uploaded.
    */
-  finish({ startOffset, gapsBelow, knowsProducer }: LogFacts): FinishedRange {
+  finish({ startOffset, gapsBelow, knowsProducer }: LogStateAtUpload): FinishedRange {
     const { object } = this;
     const kept = this.#before.entries.filter(({ endOffset }) => endOffset > startOffset);
     const producers = this.#producers
       .entriesBelow(Infinity)
       .filter(({ producerId }) => knowsProducer(producerId));
     const root: Manifest = {
-      entries: withRange(kept, this.#blocks, object),
+      entries: addRangeToManifest(kept, this.#blocks, object),
       epochs: this.#epochs.filter(
         (_, at, all) => (all[at + 1]?.startOffset ?? Infinity) > startOffset,
       ),
@@ -147,8 +147,8 @@ export function finishRange(
 ): FinishedRange {
   const manifest = object.add(ManifestCodec.encode(root));
   const listsOnlyItself =
-    blocks.length > 0 && root.entries.length === 1 && root.entries[0]?.height === RANGE;
+    blocks.length > 0 && root.entries.length === 1 && root.entries[0]?.height === RANGE_LEVEL;
   if (listsOnlyItself) return { manifest, objects: [object] };
-  const parts = encodeIndexCopy(bytesOf(blocks), object.parts.slice(blocks.length));
+  const parts = encodeIndexCopy(totalEntryBytes(blocks), object.parts.slice(blocks.length));
   return { manifest, objects: [object, { key: indexCopyKey(object.key), parts }] };
 }

@@ -5,7 +5,7 @@ import { sleep } from '@relevo/base/sleep';
  * Creates a rate limiter. Await the returned function with the number of bytes, or other units,
  * that are about to be used.
  */
-export function rateLimit(
+export function createRateLimiter(
   { clock, timers }: Pick<Ports, 'clock' | 'timers'>,
   bytesPerSecond: () => number,
 ): (bytes: number) => Promise<void> {

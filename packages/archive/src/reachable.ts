@@ -14,16 +14,16 @@ import {
   PointHeadCodec,
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent, PartitionBackup, PointHead } from '@relevo/rpc/gen/cluster/archive-objects';
-import { Catalog } from './catalog.ts';
-import type { Head, TopicMarks } from './catalog.ts';
-import { idOf } from './extent-cache.ts';
-import { PINS, generationOf, stampOf } from './keys.ts';
-import { RANGE } from './manifest.ts';
-import { inParallel, isLost, unlessLost } from './objects.ts';
-import type { Objects } from './objects.ts';
+import { RestorePointCatalog } from './catalog.ts';
+import type { RestorePointHead, TopicFlagLookup } from './catalog.ts';
+import { extentId } from './extent-cache.ts';
+import { PINS_FOLDER, generationOf, parseKeySuffix } from './keys.ts';
+import { RANGE_LEVEL } from './manifest.ts';
+import { inParallel, isMissingOrDamaged, undefinedIfLost } from './objects.ts';
+import type { ArchiveObjects } from './objects.ts';
 import type { RemoteLog } from './remote-logs.ts';
 
-export interface Pointer extends RemoteLog {
+export interface ManifestPointer extends RemoteLog {
   readonly seed: Extent | undefined;
 }
 
@@ -39,7 +39,7 @@ interface Doubt {
 /** Why an object is in use: by a live partition, by a restore point, or by a restored cluster (`pin`). */
 type Owner = 'pointer' | 'point' | 'pin';
 
-export class Reachable {
+export class ReachableObjects {
   /** The generations (top-level folders, one for each cluster) that have reachable objects. */
   readonly generations: Set<string> = new Set();
   /**
@@ -55,19 +55,19 @@ export class Reachable {
   problem: string | undefined;
   /** If set, collects the byte ranges in use in multi-topic objects: object key → byte position → length. */
   tailParts: Map<string, Map<number, number>> | undefined;
-  readonly #objects: Objects;
-  readonly #catalog: Catalog;
+  readonly #objects: ArchiveObjects;
+  readonly #catalog: RestorePointCatalog;
   readonly #generation: string;
   /** The objects in use, by folder. To save memory, each is represented by the random number in its key. */
   readonly #found = new Map<string, Set<number>>();
   /** The objects that could not be read, by key. Anything that they might refer to must not be deleted. */
-  readonly #doubts = new Map<string, Doubt>();
+  readonly #unreadable = new Map<string, Doubt>();
   /** For each visited index page, the record offset from which its entries are already marked as in use. */
   readonly #visited = new Map<string, number>();
 
-  constructor(objects: Objects, generation: string) {
+  constructor(objects: ArchiveObjects, generation: string) {
     this.#objects = objects;
-    this.#catalog = new Catalog(objects);
+    this.#catalog = new RestorePointCatalog(objects);
     this.#generation = generation;
   }
 
@@ -82,13 +82,13 @@ export class Reachable {
    */
   mayHave(key: string, isErased: boolean): boolean {
     const folder = generationOf(key);
-    for (const { generation, round, partition, owner } of this.#doubts.values()) {
+    for (const { generation, round, partition, owner } of this.#unreadable.values()) {
       if (isErased && owner === 'point' && partition === undefined) continue;
       if (partition !== undefined && partition !== partitionOf(key)) continue;
       // Each backup has a list of its partitions. If that list is unreadable in another cluster's
       // backup, assume that it does not refer to this cluster's objects. Otherwise one damaged list
       // would stop garbage collection in all clusters that share the object store.
-      const isList = partition === undefined && `${generation}/` !== PINS;
+      const isList = partition === undefined && `${generation}/` !== PINS_FOLDER;
       const mayCross = folder !== this.#generation || (owner === 'pin' && !isList);
       if (folder === generation ? roundOf(key) <= round : mayCross) return true;
     }
@@ -106,7 +106,7 @@ export class Reachable {
     this.tailParts.set(extent.key, parts.set(extent.position, extent.length));
   }
 
-  async addPointer({ manifest, startOffset, seed }: Pointer): Promise<void> {
+  async addPointer({ manifest, startOffset, seed }: ManifestPointer): Promise<void> {
     await this.#addPage(manifest, startOffset, 'pointer');
     const { backup } = (await this.#decode(seed, PartitionSeedCodec, 'pointer')) ?? {};
     if (backup !== undefined) await this.#addBackup(backup, 'pointer');
@@ -132,7 +132,7 @@ export class Reachable {
 
   /** Whether another cluster's `backups` may contain stored records that this cluster still uses. */
   async usesAnyOf(backups: readonly PartitionBackup[]): Promise<boolean> {
-    const theirs = new Reachable(this.#objects, this.#generation);
+    const theirs = new ReachableObjects(this.#objects, this.#generation);
     await inParallel(backups, (backup) => theirs.#addBackup(backup, 'pin'));
     if ((this.problem ?? theirs.problem) !== undefined) return true;
     // Leave out the objects in `tails/`. Each of them holds several topics, so both clusters can
@@ -148,8 +148,12 @@ export class Reachable {
    * Marks as in use the objects of a restore point from which a cluster was restored. Skips a topic
    * if it was erased from the backup and the restored cluster no longer needs it (`isUnpinned`).
    */
-  async addPin(key: string, head: Head | StoreError, isUnpinned?: TopicMarks): Promise<void> {
-    if (head instanceof StoreError) return this.#doubt(key, head, 'pin');
+  async addPin(
+    key: string,
+    head: RestorePointHead | StoreError,
+    isUnpinned?: TopicFlagLookup,
+  ): Promise<void> {
+    if (head instanceof StoreError) return this.#markUnreadable(key, head, 'pin');
     const isErased = await this.#catalog.erasures(head.point.generation);
     await inParallel(await this.#partitionsOf(head, 'pin'), async (backup) => {
       if (isErased(backup.topicId) && isUnpinned?.(backup.topicId) === true) {
@@ -157,7 +161,7 @@ export class Reachable {
         return;
       }
       const isGone =
-        isErased(backup.topicId) && !(await unlessLost(this.#objects.read(backup.manifest)));
+        isErased(backup.topicId) && !(await undefinedIfLost(this.#objects.read(backup.manifest)));
       if (isGone) return;
       this.topics.add(backup.topicId);
       await this.#addBackup(backup, 'pin');
@@ -174,19 +178,19 @@ export class Reachable {
     for (const { extent } of backup.tail) {
       this.add(extent);
       if (extent && (owner !== 'point' || generationOf(extent.key) !== this.#generation))
-        this.borrowed.add(idOf(extent));
+        this.borrowed.add(extentId(extent));
     }
     await this.#addPage(backup.manifest, backup.startOffset, owner);
   }
 
   async #addPage(page: Extent | undefined, from: number, owner: Owner): Promise<void> {
-    if (page === undefined || (this.#visited.get(idOf(page)) ?? Infinity) <= from) return;
-    this.#visited.set(idOf(page), from);
+    if (page === undefined || (this.#visited.get(extentId(page)) ?? Infinity) <= from) return;
+    this.#visited.set(extentId(page), from);
     for (const entry of (await this.#decode(page, ManifestPageCodec, owner))?.entries ?? []) {
       if (entry.endOffset <= from) continue;
-      // A `RANGE` entry points to the index page of a single upload. That page and the upload's
+      // A `RANGE_LEVEL` entry points to the index page of a single upload. That page and the upload's
       // records are in the same object, so mark the object as in use without reading the page.
-      if (entry.height === RANGE) this.add(entry.extent);
+      if (entry.height === RANGE_LEVEL) this.add(entry.extent);
       else await this.#addPage(entry.extent, Math.max(from, entry.startOffset), owner);
     }
   }
@@ -202,26 +206,26 @@ export class Reachable {
     try {
       return await this.#objects.decode(extent, codec);
     } catch (error) {
-      if (!isLost(error)) throw error;
-      this.#doubt(extent.key, error, owner);
+      if (!isMissingOrDamaged(error)) throw error;
+      this.#markUnreadable(extent.key, error, owner);
       return undefined;
     }
   }
 
-  #doubt(key: string, { message }: StoreError, owner: Owner): void {
+  #markUnreadable(key: string, { message }: StoreError, owner: Owner): void {
     const doubt = {
       generation: generationOf(key),
       round: roundOf(key),
       partition: partitionOf(key),
       owner,
     };
-    this.#doubts.set(key, doubt);
+    this.#unreadable.set(key, doubt);
     const ofPin = '. A pin needs it: if its cluster is gone, see "relevo backup folders"';
     this.problem = owner === 'pin' ? message + ofPin : message;
   }
 }
 
-const roundOf = (key: string): number => stampOf(key)?.round ?? Infinity;
+const roundOf = (key: string): number => parseKeySuffix(key)?.round ?? Infinity;
 const folderOf = (key: string): string => key.slice(0, key.lastIndexOf('/'));
 const partitionOf = (key: string): string | undefined => key.split('/')[3];
-const randomOf = (key: string): number => stampOf(key)?.random ?? -1;
+const randomOf = (key: string): number => parseKeySuffix(key)?.random ?? -1;

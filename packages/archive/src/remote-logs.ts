@@ -9,16 +9,16 @@ import type { TimestampedOffset } from '@relevo/log/segment/time-lookup';
 import { nextOffsetAt, readBatchHeader, sizeInBytesAt } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import { openRecords } from '@relevo/record/records';
+import { openRecordCursor } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import { ManifestCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent, Manifest, ManifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
-import { Loading, untilLoaded } from './loading.ts';
+import { PendingLoad, untilLoaded } from './loading.ts';
 import { ExtentCache } from './extent-cache.ts';
-import { BLOCK, RANGE, extentOf, walk } from './manifest.ts';
-import type { Objects } from './objects.ts';
-import type { Block } from './range-writer.ts';
-import { rateLimit } from './rate-limit.ts';
+import { BLOCK_LEVEL, RANGE_LEVEL, extentOf, walkManifest } from './manifest.ts';
+import type { ArchiveObjects } from './objects.ts';
+import type { BatchBlock } from './range-writer.ts';
+import { createRateLimiter } from './rate-limit.ts';
 
 /**
  * Limit for cached manifest pages, in encoded bytes. Decoded, they take about three times as much
@@ -46,7 +46,7 @@ export interface RemoteLogsOptions {
 }
 
 export interface RemoteLogsDeps extends Pick<Ports, 'clock' | 'timers' | 'metrics' | 'memory'> {
-  readonly objects: Objects;
+  readonly objects: ArchiveObjects;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
 }
 
@@ -68,20 +68,20 @@ export class RemoteLogs {
       timers,
       load: (extent) => objects.decode(extent, ManifestCodec),
     });
-    const untilAllowed = rateLimit(deps, () => options.fetchBytesPerSecond);
+    const untilAllowed = createRateLimiter(deps, () => options.fetchBytesPerSecond);
     this.#blocks = new ExtentCache(options.cacheBytes, {
       clock,
       timers,
       load: async (extent) => {
         await untilAllowed(extent.length);
-        const into = memory.take(extent.length);
+        const into = memory.acquire(extent.length);
         const bytes = await objects.read(extent, into);
         if (bytes !== into) into.set(bytes);
         return into;
       },
       // Return the buffer to the pool a little later. A read can evict the block that it is about
       // to return, by prefetching others, and its caller must be able to copy the bytes first.
-      evicted: (bytes) => timers.soon(() => memory.give(bytes)),
+      evicted: (bytes) => timers.soon(() => memory.release(bytes)),
     });
     metrics.measure(
       'relevo_archive_cache_bytes',
@@ -93,7 +93,7 @@ export class RemoteLogs {
   readonly page = (extent: Extent): Promise<Manifest> => this.#pages.get(extent);
 
   /** Returns a cached manifest page, or starts to load it. See `ExtentCache.peek`. */
-  peekPage(extent: Extent): Manifest | Loading {
+  peekPage(extent: Extent): Manifest | PendingLoad {
     return this.#pages.peek(extent);
   }
 
@@ -102,9 +102,9 @@ export class RemoteLogs {
    * a StoreError. Copy the block's bytes before any `await`, because their memory is reused. To
    * enable read-ahead, pass the same `reader` object in each call for a partition.
    */
-  block(log: RemoteLog, offset: number, reader?: object): Block | Loading {
+  block(log: RemoteLog, offset: number, reader?: object): BatchBlock | PendingLoad {
     const entry = this.#locate(log.manifest, offset);
-    if (entry instanceof Loading) return entry;
+    if (entry instanceof PendingLoad) return entry;
     if (entry === undefined || entry.startOffset > offset) {
       const what = `offset ${offset} is neither on the disk nor in ${this.#deps.objects.location}`;
       throw new StoreError('NOT_FOUND', `${what}: continue at a later offset`);
@@ -113,34 +113,38 @@ export class RemoteLogs {
     const batches = this.#blocks.peek(extentOf(entry));
     if (reader !== undefined) {
       const before = wasAsked ? (this.#readAhead.get(reader) ?? 1) : 1;
-      const count = Math.min(batches instanceof Loading ? 2 * before : before, READ_AHEAD_MAX);
+      const count = Math.min(batches instanceof PendingLoad ? 2 * before : before, READ_AHEAD_MAX);
       this.#readAhead.set(reader, count);
       this.#prefetch(log, entry.endOffset, count);
     }
-    if (batches instanceof Loading) return batches;
+    if (batches instanceof PendingLoad) return batches;
     return { startOffset: entry.startOffset, batches, aborted: entry.aborted };
   }
 
   /** Yields one index entry for each of the partition's uploads to the object store, oldest first. */
   ranges({ manifest, startOffset }: RemoteLog): AsyncGenerator<ManifestEntry> {
-    return walk(this.page, manifest, startOffset, ({ height }) => height > RANGE);
+    return walkManifest(this.page, manifest, startOffset, ({ height }) => height > RANGE_LEVEL);
   }
 
   /** The total size of a partition's records in the object store, in bytes. */
   async sizeOf({ manifest, startOffset: from }: RemoteLog): Promise<number> {
     const opens = ({ height, startOffset }: ManifestEntry): boolean =>
-      height > RANGE && startOffset < from;
+      height > RANGE_LEVEL && startOffset < from;
     let bytes = 0;
-    for await (const entry of walk(this.page, manifest, from, opens)) bytes += entry.bytes;
+    for await (const entry of walkManifest(this.page, manifest, from, opens)) bytes += entry.bytes;
     return bytes;
   }
 
   /** The first record with this timestamp or a later one. */
-  async firstSince(log: RemoteLog, timestampMs: number): Promise<TimestampedOffset | undefined> {
+  async firstRecordSince(
+    log: RemoteLog,
+    timestampMs: number,
+  ): Promise<TimestampedOffset | undefined> {
     const reaches = ({ maxTimestamp }: ManifestEntry): boolean => maxTimestamp >= timestampMs;
-    for await (const entry of walk(this.page, log.manifest, log.startOffset, reaches)) {
+    for await (const entry of walkManifest(this.page, log.manifest, log.startOffset, reaches)) {
       if (!reaches(entry)) continue;
-      for await (const found of this.#rising(entry, log.startOffset, timestampMs)) return found;
+      for await (const found of this.#risingTimestamps(entry, log.startOffset, timestampMs))
+        return found;
     }
     return undefined;
   }
@@ -151,9 +155,11 @@ export class RemoteLogs {
     // entry that starts exactly at that offset, because its first batch may begin earlier.
     const isPartial = ({ startOffset }: ManifestEntry): boolean => startOffset <= from;
     let latest = -1;
-    for await (const entry of walk(this.page, manifest, from, isPartial)) {
+    for await (const entry of walkManifest(this.page, manifest, from, isPartial)) {
       if (!isPartial(entry)) latest = Math.max(latest, entry.maxTimestamp);
-      else for await (const { timestamp } of this.#rising(entry, from, 0)) latest = timestamp;
+      else
+        for await (const { timestamp } of this.#risingTimestamps(entry, from, 0))
+          latest = timestamp;
     }
     return latest;
   }
@@ -162,21 +168,21 @@ export class RemoteLogs {
    * Yields each record of a block that sets a new maximum timestamp. Records below offset `from` or
    * older than `sinceMs` are ignored.
    */
-  async *#rising(
+  async *#risingTimestamps(
     block: ManifestEntry,
     from: number,
     sinceMs: number,
   ): AsyncGenerator<TimestampedOffset> {
     const bytes = await untilLoaded(() => {
       const cached = this.#blocks.peek(extentOf(block));
-      return cached instanceof Loading ? cached : cached.slice();
+      return cached instanceof PendingLoad ? cached : cached.slice();
     });
     let wantedMs = sinceMs;
     for (const { at } of batchesOf(bytes)) {
       const header = readBatchHeader(bytes, at);
       if (header.recordCount === 0 || header.nextOffset <= from || header.maxTimestamp < wantedMs)
         continue;
-      const records = await openRecords(bytes, at, this.#deps.codecs, DECOMPRESSED_BYTES_MAX);
+      const records = await openRecordCursor(bytes, at, this.#deps.codecs, DECOMPRESSED_BYTES_MAX);
       while (records.next()) {
         const { offset, timestamp } = records;
         if (offset < from || timestamp < wantedMs) continue;
@@ -188,17 +194,17 @@ export class RemoteLogs {
 
   /**
    * Finds the first block of batches that ends above `offset`, by descending from the index page at
-   * `extent`. Returns `Loading` if a page must be downloaded first.
+   * `extent`. Returns `PendingLoad` if a page must be downloaded first.
    */
-  #locate(extent: Extent | undefined, offset: number): ManifestEntry | undefined | Loading {
+  #locate(extent: Extent | undefined, offset: number): ManifestEntry | undefined | PendingLoad {
     const page = extent && this.#pages.peek(extent);
-    if (page === undefined || page instanceof Loading) return page;
+    if (page === undefined || page instanceof PendingLoad) return page;
     const at = page.entries.findIndex(({ endOffset }) => endOffset > offset);
     const [entry, next] = at < 0 ? [] : page.entries.slice(at, at + 2);
-    if (entry?.height === BLOCK) return entry;
+    if (entry?.height === BLOCK_LEVEL) return entry;
     // Prefetch the index page of the next uploaded object, so that a sequential reader need not
     // wait for that page when it gets there.
-    if (next?.height === RANGE) this.#pages.prefetch(extentOf(next));
+    if (next?.height === RANGE_LEVEL) this.#pages.prefetch(extentOf(next));
     return this.#locate(entry?.extent, offset);
   }
 
@@ -206,7 +212,7 @@ export class RemoteLogs {
     try {
       for (let offset = from, left = count; left > 0; left--) {
         const entry = this.#locate(manifest, offset);
-        if (entry === undefined || entry instanceof Loading) return;
+        if (entry === undefined || entry instanceof PendingLoad) return;
         if (!this.#blocks.prefetch(extentOf(entry))) return;
         offset = entry.endOffset;
       }

@@ -16,24 +16,24 @@ import type {
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import { originalKey, redactedFolder } from './keys.ts';
 import { ObjectBuilder } from './objects.ts';
-import type { Objects } from './objects.ts';
+import type { ArchiveObjects } from './objects.ts';
 import { BLOCK_BYTES, addBlock } from './range-writer.ts';
-import type { Block } from './range-writer.ts';
+import type { BatchBlock } from './range-writer.ts';
 
 const SUFFIX_BYTES = 8;
 
-export interface TailWriterDeps extends Pick<Objects, 'crc32c'> {
+export interface BackupTailWriterDeps extends Pick<ArchiveObjects, 'crc32c'> {
   readonly newKey: () => string;
   readonly put: (object: ObjectBuilder) => Promise<void>;
 }
 
-export class TailWriter {
+export class BackupTailWriter {
   readonly #bytesMax: number;
-  readonly #deps: TailWriterDeps;
+  readonly #deps: BackupTailWriterDeps;
   #object: ObjectBuilder;
   #blocks: TailBlock[] = [];
 
-  constructor(bytesMax: number, deps: TailWriterDeps) {
+  constructor(bytesMax: number, deps: BackupTailWriterDeps) {
     this.#bytesMax = bytesMax;
     this.#deps = deps;
     this.#object = new ObjectBuilder(deps.newKey(), deps.crc32c);
@@ -43,7 +43,7 @@ export class TailWriter {
    * Adds a block of a partition's newest batches to a restore point. The upload may be deferred, so
    * the block is only safely stored once all calls of `add` and the final `finish` have succeeded.
    */
-  async add(topicId: string, block: Block): Promise<ManifestEntry> {
+  async add(topicId: string, block: BatchBlock): Promise<ManifestEntry> {
     this.#blocks.push({ topicId, position: this.#object.length, length: block.batches.length });
     const entry = addBlock(this.#object, { ...block, aborted: [] }, 0);
     if (this.#object.length >= this.#bytesMax) await this.#flush();
@@ -91,7 +91,7 @@ export function reusedBlocks(
  * deleted. `erasesInPlace` keeps the old key instead, for Relevo releases that look only there.
  */
 export async function eraseBlocks(
-  objects: Objects,
+  objects: ArchiveObjects,
   key: string,
   { round, erasesInPlace }: { readonly round: number; readonly erasesInPlace: boolean },
   isErased: (block: TailBlock) => boolean,
@@ -111,12 +111,15 @@ export async function eraseBlocks(
   for (const block of erased) block.fill(0);
   if (erased.length === 0) return;
   if (erasesInPlace) return objects.put({ key, parts: [bytes] });
-  await objects.putOnce({ key: folder + round, parts: [bytes] });
+  await objects.putIfAbsent({ key: folder + round, parts: [bytes] });
   await objects.delete(key);
 }
 
 /** Reads the table of contents at the end of a multi-topic object. Undefined if its CRC does not match. */
-function directoryOf({ crc32c }: Objects, bytes: Uint8Array): readonly TailBlock[] | undefined {
+function directoryOf(
+  { crc32c }: ArchiveObjects,
+  bytes: Uint8Array,
+): readonly TailBlock[] | undefined {
   if (bytes.length < SUFFIX_BYTES) return undefined;
   const suffix = new ByteReader(bytes.subarray(-SUFFIX_BYTES));
   const directory = bytes.subarray(-SUFFIX_BYTES - suffix.int32(), -SUFFIX_BYTES);

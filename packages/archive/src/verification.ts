@@ -9,16 +9,16 @@ import type {
   ManifestEntry,
   PartitionBackup,
 } from '@relevo/rpc/gen/cluster/archive-objects';
-import { blocksOf, partitionsOf } from './backups.ts';
-import { Catalog } from './catalog.ts';
-import type { Head } from './catalog.ts';
-import { bytesOf } from './manifest.ts';
-import { inParallel, isLost } from './objects.ts';
-import type { Objects } from './objects.ts';
+import { backupBlocks, partitionBackupsOf } from './backups.ts';
+import { RestorePointCatalog } from './catalog.ts';
+import type { RestorePointHead } from './catalog.ts';
+import { totalEntryBytes } from './manifest.ts';
+import { inParallel, isMissingOrDamaged } from './objects.ts';
+import type { ArchiveObjects } from './objects.ts';
 
 const STEP_BLOCKS = 256;
 
-export interface VerifiedStep {
+export interface VerificationStepResult {
   /**
    * Where the next verification step begins, as `PARTITION:OFFSET`. Empty if the verification is
    * complete.
@@ -35,22 +35,22 @@ export interface VerifiedStep {
  * in the first call. Missing and damaged objects are listed in the result. Rejects on any other
  * failure of the object store.
  */
-export async function verifyStep(
-  objects: Objects,
-  head: Head,
+export async function verifyRestorePointStep(
+  objects: ArchiveObjects,
+  head: RestorePointHead,
   cursor: string,
   checkMetadata: () => Promise<unknown>,
-): Promise<VerifiedStep> {
+): Promise<VerificationStepResult> {
   if (!/^(\d+:\d+)?$/.test(cursor))
     throw new ApiError('INVALID_REQUEST', 'the cursor is not one that a broker has returned');
   const [first = 0, offset = 0] = cursor.split(':').map(Number);
-  const step = new Step(objects);
+  const step = new VerificationStep(objects);
   let next = '';
   if (cursor === '') await step.check('the metadata', checkMetadata);
   await step.check('the list of partitions', async () => {
     const { names } = await objects.decode(head.topics, PointTopicsCodec);
-    const isErased = await new Catalog(objects).erasures(head.point.generation);
-    for (const [at, backup] of (await partitionsOf(objects, head)).entries()) {
+    const isErased = await new RestorePointCatalog(objects).erasures(head.point.generation);
+    for (const [at, backup] of (await partitionBackupsOf(objects, head)).entries()) {
       const topic = names.get(backup.topicId);
       if (at < first || topic === undefined || isErased(backup.topicId)) continue;
       const name = `${topic}-${backup.partition}`;
@@ -71,7 +71,7 @@ export async function verifyStep(
   );
   return {
     cursor: next,
-    checkedBytes: bytesOf(blocks),
+    checkedBytes: totalEntryBytes(blocks),
     problems: [...problems].sort(),
     damaged,
   };
@@ -79,13 +79,13 @@ export async function verifyStep(
 
 type Place = Omit<DamagedSpan, 'problem' | 'isLost'>;
 
-class Step {
+class VerificationStep {
   readonly blocks: (ManifestEntry & Place & { readonly name: string })[] = [];
   readonly problems = new Set<string>();
   readonly damaged: DamagedSpan[] = [];
-  readonly #objects: Objects;
+  readonly #objects: ArchiveObjects;
 
-  constructor(objects: Objects) {
+  constructor(objects: ArchiveObjects) {
     this.#objects = objects;
   }
 
@@ -98,7 +98,7 @@ class Step {
     try {
       return await read();
     } catch (error) {
-      if (!isLost(error)) throw error;
+      if (!isMissingOrDamaged(error)) throw error;
       if (place) this.damaged.push({ ...place(), problem: error.message, isLost: false });
       this.problems.add(`${name}: ${error.message}`);
       return undefined;
@@ -118,7 +118,7 @@ class Step {
     };
     const queue = async (): Promise<number | undefined> => {
       await objects.read((await objects.decode(backup.manifest, ManifestCodec)).producers);
-      for await (const block of blocksOf(objects, backup, from)) {
+      for await (const block of backupBlocks(objects, backup, from)) {
         if (this.blocks.length === STEP_BLOCKS) return end;
         expect(block.startOffset);
         this.blocks.push({ ...block, name, topicId, partition });

@@ -4,23 +4,23 @@ import type { Extent, ManifestEntry } from '@relevo/rpc/gen/cluster/archive-obje
 import { expect, test } from 'vitest';
 import { untilLoaded } from '../src/loading.ts';
 import { ExtentCache } from '../src/extent-cache.ts';
-import { withRange } from '../src/manifest.ts';
-import { ObjectBuilder, Objects } from '../src/objects.ts';
-import { Reachable } from '../src/reachable.ts';
+import { addRangeToManifest } from '../src/manifest.ts';
+import { ObjectBuilder, ArchiveObjects } from '../src/objects.ts';
+import { ReachableObjects } from '../src/reachable.ts';
 import { RemoteLogs } from '../src/remote-logs.ts';
 
 const MIB = 2 ** 20;
 /** A page that is made when it is read has no checksum beforehand. */
 const crc32c = () => 0;
 const metrics = { counter: () => ({ add: () => undefined }), measure: () => undefined };
-const memory = { take: (length: number) => Buffer.alloc(length), give: () => undefined };
+const memory = { acquire: (length: number) => Buffer.alloc(length), release: () => undefined };
 const time = {
   clock: { monotonicMs: () => 0, wallMs: () => 0 },
   timers: { after: (ms: number, run: () => void) => setTimeout(run, ms) },
 };
 
 function readerOf(get: ObjectStore['get']) {
-  const objects = new Objects({ objectStore: { get }, metrics, crc32c } as never);
+  const objects = new ArchiveObjects({ objectStore: { get }, metrics, crc32c } as never);
   return {
     objects,
     remote: new RemoteLogs({ cacheBytes: MIB, fetchBytesPerSecond: Infinity }, {
@@ -46,7 +46,7 @@ test('a tree of three heights finds, counts and keeps what a list does', async (
     const object = new ObjectBuilder(`g/r/x-0-${at.toString(16).padStart(12, '0')}`, crc32c);
     const offsets = { startOffset: 10 * at, endOffset: 10 * at + 10 };
     const block = manifestEntry({ ...offsets, bytes: 7, extent: object.add(Buffer.from(`${at}`)) });
-    entries = withRange(entries, [block], object);
+    entries = addRangeToManifest(entries, [block], object);
     if (at === 4199) manifest = object.add(ManifestPageCodec.encode({ entries }));
     stored.set(object.key, Buffer.concat(object.parts));
   }
@@ -59,7 +59,7 @@ test('a tree of three heights finds, counts and keeps what a list does', async (
   for (const startOffset of [0, 9, 10, 639, 640, 645, 20_000, 40_959, 40_960, 41_605, 41_999]) {
     const log = { manifest, startOffset, seed: undefined };
     const first = Math.floor(startOffset / 10);
-    const reachable = new Reachable(objects, 'none');
+    const reachable = new ReachableObjects(objects, 'none');
     await reachable.addPointer(log);
     expect(keys.filter((key) => reachable.has(key))).toEqual(keys.slice(first));
     for (const key of keys.slice(0, first)) stored.delete(key);

@@ -1,5 +1,5 @@
-import { Catalog } from '#compiled/catalog';
-import { Objects } from '#compiled/objects';
+import { RestorePointCatalog } from '#compiled/catalog';
+import { ArchiveObjects } from '#compiled/objects';
 import { restorePoint } from '@relevo/rpc/gen/client/backups';
 import { pointHead } from '@relevo/rpc/gen/cluster/archive-objects';
 import { SimulatedStore } from '@relevo/simulation/simulated-store';
@@ -11,7 +11,9 @@ test('garbage collection does not go on without a pin that has just replaced ano
   const store = new SimulatedStore(world);
   await world.run(async () => {
     const ports = await world.boot('x');
-    const catalog = new Catalog(new Objects({ ...ports, objectStore: store.port('x') }));
+    const catalog = new RestorePointCatalog(
+      new ArchiveObjects({ ...ports, objectStore: store.port('x') }),
+    );
     const head = pointHead({ point: restorePoint({ generation: 'a', id: '1' }) });
     const pin = (generation: string) => catalog.pin({ generation, round: 0 }, head, ports.random);
     await pin('b');

@@ -13,5 +13,5 @@ export const mayBeStartingPod = (address: string, waitedMs: number): boolean =>
  * The log level for reporting an unreachable node: `info` while it may still be starting, then
  * `warn`. Nodes get more time on Kubernetes, which is detected from any node's `clusterAddress`.
  */
-export const absenceLevel = (waitedMs: number, clusterAddress = ''): 'info' | 'warn' =>
+export const unreachableLogLevel = (waitedMs: number, clusterAddress = ''): 'info' | 'warn' =>
   waitedMs < START_SPREAD_MS || mayBeStartingPod(clusterAddress, waitedMs) ? 'info' : 'warn';

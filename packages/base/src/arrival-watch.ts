@@ -5,7 +5,7 @@ export class ArrivalWatch {
   #missingBytes = 0;
 
   /** Whether a message is partly received, and more of its bytes have arrived since the last call. */
-  isMoving(stream: Pick<MessageStream<never>, 'missingBytes'> | undefined): boolean {
+  isReceiving(stream: Pick<MessageStream<never>, 'missingBytes'> | undefined): boolean {
     const before = this.#missingBytes;
     this.#missingBytes = stream?.missingBytes?.() ?? 0;
     return this.#missingBytes > 0 && this.#missingBytes !== before;

@@ -36,7 +36,7 @@ export class ConnectionHolds {
   }
 
   /** Records that the client has answered a ping. */
-  heard(): void {
+  onPingAnswered(): void {
     this.#isSilent = false;
   }
 
@@ -45,7 +45,7 @@ export class ConnectionHolds {
    * call can set its own limit for that time. While at least one call is within its limit, the
    * connection stays, and only the calls that are over their limit are cancelled.
    */
-  outlast(silentMs: number): boolean {
+  shouldKeepAlive(silentMs: number): boolean {
     this.#isSilent = true;
     const expired = [...this.#holdsMs].filter(([, holdMs]) => holdMs <= silentMs);
     if (expired.length === this.#holdsMs.size) return false;

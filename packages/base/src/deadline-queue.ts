@@ -80,7 +80,7 @@ export class DeadlineQueue<Key> {
   }
 
   /** Removes and returns a key whose deadline has passed. */
-  take(nowMs: number): Key | undefined {
+  takeExpired(nowMs: number): Key | undefined {
     for (let next = this.nextMs(); next !== undefined && next <= nowMs; next = this.nextMs()) {
       const { key } = this.#pop();
       const deadline = this.#deadlines.get(key);

@@ -22,7 +22,7 @@ export class FutureDates<Key> {
    * Returns the time since the date of `key` was first seen to lie in the future, or 0 if it never
    * was. `storedMs` is a count that has survived a restart, and that goes on.
    */
-  countedMs(
+  elapsedSinceSeenMs(
     key: Key,
     dateMs: number,
     now: { readonly wallMs: number; readonly monotonicMs: number },

@@ -15,7 +15,7 @@ export const isEnoughInSync = (
 ): boolean => ids.length >= minIsr && (racks === undefined || spansRacks(ids, racks));
 
 export const spansRacks = (ids: readonly BrokerId[], rule: RackRule): boolean =>
-  rule.minRacks === 1 || racksOf(ids, rule).length >= rule.minRacks;
+  rule.minRacks === 1 || distinctRacksOf(ids, rule).length >= rule.minRacks;
 
 /** Whether the new replica set `after` spans `min.insync.racks` racks, or at least as many as the old set. */
 export const keepsMinRacks = (
@@ -23,10 +23,14 @@ export const keepsMinRacks = (
   after: readonly BrokerId[],
   rule: RackRule,
 ): boolean =>
-  spansRacks(after, rule) || racksOf(after, rule).length >= racksOf(before, rule).length;
+  spansRacks(after, rule) ||
+  distinctRacksOf(after, rule).length >= distinctRacksOf(before, rule).length;
 
 /** Returns the distinct racks of these brokers. One without a rack adds none, because it may be in any of them. */
-export function racksOf(ids: Iterable<BrokerId>, { brokers }: Pick<RackRule, 'brokers'>): string[] {
+export function distinctRacksOf(
+  ids: Iterable<BrokerId>,
+  { brokers }: Pick<RackRule, 'brokers'>,
+): string[] {
   const racks: string[] = [];
   for (const id of ids) {
     const rack = brokers.get(id)?.rack ?? '';
@@ -37,9 +41,9 @@ export function racksOf(ids: Iterable<BrokerId>, { brokers }: Pick<RackRule, 'br
 
 /** Returns error text such as `1 rack (broker 1 in a, broker 2 in a), but min.insync.racks is 2`. */
 export function describeRackShortage(ids: readonly BrokerId[], rule: RackRule): string {
-  const { length } = racksOf(ids, rule);
+  const { length } = distinctRacksOf(ids, rule);
   const places = ids.map((id) => {
-    const [rack] = racksOf([id], rule);
+    const [rack] = distinctRacksOf([id], rule);
     return `broker ${id} ${rack === undefined ? 'without broker.rack' : `in ${rack}`}`;
   });
   return `${length} rack${length === 1 ? '' : 's'} (${places.join(', ')}), but min.insync.racks is ${rule.minRacks}`;

@@ -23,7 +23,7 @@ export function parseIncarnation(text: string): Incarnation {
 }
 
 /** Returns the start counter in the id of a broker run (12 for `12.QmFz…`), or undefined for other formats. */
-export function numberOfStart(incarnation: string): number | undefined {
+export function incarnationNumber(incarnation: string): number | undefined {
   const number = SHAPE.exec(incarnation)?.[1];
   return number === undefined ? undefined : Number(number);
 }
@@ -33,25 +33,25 @@ export function numberOfStart(incarnation: string): number | undefined {
  * that the directory has recorded, oldest first. It is an old copy if it lacks `known`, a run that
  * someone else has seen, unless that run is older than the whole list.
  */
-export function isOlderCopy(incarnations: readonly string[], known: string): boolean {
-  const number = numberOfStart(known);
-  const oldest = incarnations[0] === undefined ? 1 : numberOfStart(incarnations[0]);
+export function isRestoredFromOldCopy(incarnations: readonly string[], known: string): boolean {
+  const number = incarnationNumber(known);
+  const oldest = incarnations[0] === undefined ? 1 : incarnationNumber(incarnations[0]);
   if (number === undefined || incarnations.includes(known)) return false;
   return number >= (oldest ?? 1);
 }
 
 /** Builds `DIRECTORY_ID/INCARNATION`, by which clients identify one run of a broker on one data directory. */
-export const startOf = (directoryId: string, incarnation: string): string =>
-  numberOfStart(incarnation) === undefined ? '' : `${directoryId}/${incarnation}`;
+export const brokerRunId = (directoryId: string, incarnation: string): string =>
+  incarnationNumber(incarnation) === undefined ? '' : `${directoryId}/${incarnation}`;
 
 /**
  * Takes the ids (`DIRECTORY_ID/INCARNATION`) of two runs of a broker process, and returns the more
  * recent one. Runs on different data directories cannot be compared, so `told` wins then.
  */
-export function laterStart(seen: string, told: string): string {
+export function laterBrokerRunId(seen: string, told: string): string {
   const [directoryId = '', incarnation = ''] = told.split('/');
-  const seenNumber = numberOfStart(incarnationAmong(seen, directoryId)) ?? 0;
-  return (numberOfStart(incarnation) ?? 0) > seenNumber ? told : seen;
+  const seenNumber = incarnationNumber(incarnationAmong(seen, directoryId)) ?? 0;
+  return (incarnationNumber(incarnation) ?? 0) > seenNumber ? told : seen;
 }
 
 /** Returns the INCARNATION for `directoryId` from space-separated `DIRECTORY_ID/INCARNATION` pairs, or ''. */

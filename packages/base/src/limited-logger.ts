@@ -8,7 +8,10 @@ const INTERVAL_MS = 10_000;
  * Returns a logger that writes each kind of warning at most every 10 s. Repeats within that time
  * are logged at level debug, and counted in the field `suppressed` of the next warning.
  */
-export function limitedLogger(deps: { readonly clock: Clock; readonly logger: Logger }): Logger {
+export function rateLimitedLogger(deps: {
+  readonly clock: Clock;
+  readonly logger: Logger;
+}): Logger {
   const kinds = new Map<string, { readonly nextMs: number; suppressed: number }>();
   const limited = (logger: Logger): Logger => ({
     debug: (event, fields) => logger.debug(event, fields),

@@ -10,8 +10,8 @@ export const BATCH_BYTES_MAX: number = 32 * 1024 * 1024;
 export const RPC_MESSAGE_BYTES_MAX: number = BATCH_BYTES_MAX + 8 * 1024 * 1024;
 
 /** The size limits of a batch and of an RPC message before metadata.version 6. */
-export const EARLIER_BATCH_BYTES_MAX: number = 8 * 1024 * 1024;
-export const EARLIER_RPC_MESSAGE_BYTES_MAX: number = 16 * 1024 * 1024;
+export const LEGACY_BATCH_BYTES_MAX: number = 8 * 1024 * 1024;
+export const LEGACY_RPC_MESSAGE_BYTES_MAX: number = 16 * 1024 * 1024;
 
 /** The size limit for strings that clients store. Older Kafka protocol versions encode their length in an int16. */
 export const TEXT_BYTES_MAX = 32_767;

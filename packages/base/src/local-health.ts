@@ -31,7 +31,7 @@ export interface LocalHealthDeps {
 }
 
 /** Lengthens a failure-detection timeout while this node is overloaded. Do not use it where safety is at stake. */
-export const stretched = ({ localHealth }: LocalHealthDeps, timeoutMs: number): number =>
+export const stretchedTimeoutMs = ({ localHealth }: LocalHealthDeps, timeoutMs: number): number =>
   timeoutMs * (localHealth?.timeoutFactor ?? 1);
 
 type Deps = Pick<Ports, 'clock' | 'timers' | 'logger'>;

@@ -12,7 +12,7 @@ const SHARE_MIN = 1 / 16;
 export const MEMORY_BYTES_MIN: number = 256 * MIB;
 
 /** Returns the size of a budget in a process that may use `memoryBytes`, in whole MiB. From 1 GiB on it is `fullBytes`. */
-export function budgetWithin(memoryBytes: number, fullBytes: number): number {
+export function scaledMemoryBudget(memoryBytes: number, fullBytes: number): number {
   const share = (memoryBytes - OWN_BYTES) / (FULL_BYTES - OWN_BYTES);
   return share >= 1 ? fullBytes : Math.ceil((fullBytes * Math.max(SHARE_MIN, share)) / MIB) * MIB;
 }

@@ -2,7 +2,7 @@
  * The candidate closest to a mistyped word, for "did you mean …?". Undefined if none is close: at
  * most a third of the letters may differ (or 2), and never all of them.
  */
-export function nearest(word: string, candidates: Iterable<string>): string | undefined {
+export function closestSpelling(word: string, candidates: Iterable<string>): string | undefined {
   const limit = Math.min(word.length - 1, Math.max(2, Math.floor(word.length / 3)));
   let best: string | undefined;
   let bestDistance = limit + 1;

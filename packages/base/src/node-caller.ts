@@ -4,12 +4,14 @@ import type { BrokerId } from './ids.ts';
 import type { CallContext } from './ports.ts';
 
 /** The node that the caller has authenticated as; undefined if it has not. */
-export const nodeOf = ({ principal }: Pick<CallContext, 'principal'>): BrokerId | undefined =>
+export const authenticatedNodeOf = ({
+  principal,
+}: Pick<CallContext, 'principal'>): BrokerId | undefined =>
   principal.kind === 'node' ? principal.nodeId : undefined;
 
 /** Throws if a request claims to be from `nodeId`, but the caller has authenticated as a different node. */
-export function checkSpeaksFor(caller: CallContext, nodeId: number): void {
-  const sender = nodeOf(caller);
+export function checkCallerIsNode(caller: CallContext, nodeId: number): void {
+  const sender = authenticatedNodeOf(caller);
   if (sender === undefined || sender === nodeId) return;
   throw new ApiError(
     'CLUSTER_AUTHORIZATION_FAILED',

@@ -9,7 +9,7 @@ import type { ThreadBudget } from './thread-budget.ts';
 import type { Clock, TimerHandle, Timers } from './time-ports.ts';
 
 export { ANONYMOUS } from './principal.ts';
-export { hostClock, isSettled, settledWallMs } from './time-ports.ts';
+export { hostClock, isWallClockSettled, settledWallMs } from './time-ports.ts';
 export type { Clock, Principal, TimerHandle, Timers };
 
 export interface Random {
@@ -619,9 +619,9 @@ export interface Metrics {
 /** A pool of large, short-lived byte arrays. Reusing them saves garbage collection. */
 export interface Memory {
   /** Returns an array of this length, with arbitrary content. */
-  take(length: number): Uint8Array;
+  acquire(length: number): Uint8Array;
   /** Returns an array to the pool; it must not be used afterwards. Arrays not returned are garbage-collected. */
-  give(bytes: Uint8Array): void;
+  release(bytes: Uint8Array): void;
 }
 
 /** The interfaces through which a node does all I/O, so that the simulator can replace them. */

@@ -103,7 +103,7 @@ export function parseQuantity(text: string, unit: Unit): number | undefined {
 }
 
 /** Returns examples of valid input, for the error message about a value that cannot be parsed. */
-export const examplesOf = (unit: Unit): string =>
+export const exampleInputsOf = (unit: Unit): string =>
   unit === 'bytes'
     ? 'a size such as 64kB, 1GB or 1GiB'
     : 'a duration such as 90s, 1h30m, 7d or PT2H';

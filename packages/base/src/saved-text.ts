@@ -12,12 +12,12 @@ export class EncodingError extends Error {
  * Decodes a UTF-8 or UTF-16 file, and strips its byte order mark. Invalid bytes cause an
  * EncodingError with their line number or, with `lenient`, are replaced by U+FFFD.
  */
-export function savedText(
+export function decodeTextFile(
   bytes: Uint8Array,
   { lenient = false }: { readonly lenient?: boolean } = {},
 ): string {
   if (isUtf32(bytes)) throw new EncodingError('it is UTF-32; save it as UTF-8');
-  const encoding = markedEncoding(bytes) ?? unmarkedUtf16(bytes) ?? 'utf-8';
+  const encoding = encodingFromBom(bytes) ?? detectUtf16WithoutBom(bytes) ?? 'utf-8';
   try {
     return new TextDecoder(encoding, { fatal: !lenient }).decode(bytes);
   } catch {
@@ -30,14 +30,14 @@ export function savedText(
 }
 
 /** Returns the encoding that a file's byte order mark indicates, or undefined if it has none. */
-export function markedEncoding([first, second, third]: Uint8Array): Encoding | undefined {
+export function encodingFromBom([first, second, third]: Uint8Array): Encoding | undefined {
   if (first === 0xef && second === 0xbb && third === 0xbf) return 'utf-8';
   if (first === 0xff && second === 0xfe) return 'utf-16le';
   return first === 0xfe && second === 0xff ? 'utf-16be' : undefined;
 }
 
 /** Detects UTF-16 without a byte order mark. This works only if the first and last characters are ASCII. */
-export const unmarkedUtf16 = (bytes: Uint8Array): Encoding | undefined =>
+export const detectUtf16WithoutBom = (bytes: Uint8Array): Encoding | undefined =>
   (['utf-16le', 'utf-16be'] as const).find((encoding) =>
     /^[\t-~].*[\t-~]$/s.test(plainText(bytes, encoding) ?? ''),
   );

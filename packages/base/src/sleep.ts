@@ -20,7 +20,7 @@ const EARLY_MS = 5;
  * Shortens a delay of a second or more, so that it ends on a whole second. Periodic timers then
  * share one wake-up of the process, and their messages share a write.
  */
-export function onWholeSecond(clock: Clock, delayMs: number): number {
+export function alignDelayToSecond(clock: Clock, delayMs: number): number {
   if (delayMs < 1_000) return delayMs;
   const nowMs = clock.monotonicMs();
   return Math.ceil(Math.floor((nowMs + delayMs + EARLY_MS) / 1_000) * 1_000 - nowMs);

@@ -2,14 +2,14 @@
  * Memory budgets for each kind of state that clients create, such as groups or MQTT sessions, so
  * that no client can fill a broker's heap.
  *
- * A component reports the estimated size of its state with `add`, and calls `refusal` before it
+ * A component reports the estimated size of its state with `add`, and calls `whyNoRoom` before it
  * creates state for a new client. `add` never fails, so loading and replication may exceed a
  * budget.
  *
  * The budgets add up to more than the heap, because most clusters need only one of them in full. A
  * budget shrinks, down to a minimum, when the other kinds of state leave too little memory.
  */
-import { limitedLogger } from './limited-logger.ts';
+import { rateLimitedLogger } from './limited-logger.ts';
 import type { Logger, Ports } from './ports.ts';
 
 export type StateKind =
@@ -143,7 +143,7 @@ export class StateBudgets {
   constructor(heapBytes: number, deps?: Pick<Ports, 'clock' | 'logger' | 'metrics'>) {
     this.#roomBytes = Math.max(heapBytes - OWN_BYTES, heapBytes / 4);
     if (deps === undefined) return;
-    this.#logger = limitedLogger(deps);
+    this.#logger = rateLimitedLogger(deps);
     const byKind = (read: (kind: StateKind) => number) => () =>
       KINDS.map((kind) => ({ labels: { kind }, value: read(kind) }));
     deps.metrics.measure(
@@ -209,7 +209,7 @@ export class StateBudgets {
    * Returns undefined if `bytes` more fit into the memory budget of `kind`. Otherwise logs a
    * warning and returns an error message, which the caller should send with a retriable error code.
    */
-  refusal(kind: StateKind, bytes = 1): string | undefined {
+  whyNoRoom(kind: StateKind, bytes = 1): string | undefined {
     if (this.hasRoom(kind, bytes)) return undefined;
     this.#refusals.set(kind, (this.#refusals.get(kind) ?? 0) + 1);
     const { name, advice } = this.describe(kind);
@@ -220,8 +220,8 @@ export class StateBudgets {
   }
 
   /** Returns an error message if the heap is so full that even existing groups or sessions must not grow. */
-  growthRefusal(kind: StateKind): string | undefined {
-    return this.#totalBytes < this.#roomBytes * GROWTH_SHARE ? undefined : this.refusal(kind);
+  whyNoRoomToGrow(kind: StateKind): string | undefined {
+    return this.#totalBytes < this.#roomBytes * GROWTH_SHARE ? undefined : this.whyNoRoom(kind);
   }
 }
 

@@ -46,10 +46,10 @@ const PAUSE_MAX_MS = 250;
 export const NO_CLIENT: ThreadClient = { principal: ANONYMOUS, clientId: '' };
 
 /** Work that `ThreadBudget.run` can interrupt: a generator that yields after each step. */
-export type Work<Result> = Generator<void, Result, void>;
+export type InterruptibleWork<Result> = Generator<void, Result, void>;
 
-/** Says whether the next request of one connection may start now. See `ThreadBudget.turnstile`. */
-export type Turnstile = (client: ThreadClient, request: string) => boolean;
+/** Says whether the next request of one connection may start now. See `ThreadBudget.requestGate`. */
+export type RequestGate = (client: ThreadClient, request: string) => boolean;
 
 export interface ThreadBudgetDeps {
   readonly clock: Clock;
@@ -97,7 +97,7 @@ export class ThreadBudget {
    * After a result of false, the connection must wait for its `onTurn` callback, and ask again in
    * it.
    */
-  turnstile(onTurn: () => void): Turnstile {
+  requestGate(onTurn: () => void): RequestGate {
     let state: 'free' | 'waiting' | 'granted' = 'free';
     const resume = (): void => {
       state = 'granted';
@@ -117,7 +117,7 @@ export class ThreadBudget {
   }
 
   /** Resolves when the client's request may run. The time of the code after the `await` is charged to the client. */
-  turn(client: ThreadClient, request: string): Promise<void> {
+  waitForTurn(client: ThreadClient, request: string): Promise<void> {
     return new Promise((resolve) => this.start(client, request, resolve));
   }
 

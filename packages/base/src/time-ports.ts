@@ -10,7 +10,7 @@ export interface Clock {
   wallMs(): number;
   /** The machine's own clock, if this one may differ from it. Read it with `hostClock`. */
   readonly host?: Clock;
-  /** Only a node's clock has these methods. See the functions `isSettled` and `settledWallMs`. */
+  /** Only a node's clock has these methods. See the functions `isWallClockSettled` and `settledWallMs`. */
   isSettled?(): boolean;
   untilSettled?(): Promise<void>;
 }
@@ -22,7 +22,7 @@ export const hostClock = (clock: Clock): Clock => clock.host ?? clock;
  * Whether `wallMs` may be used to stamp or delete something. It is false after a node's start or a
  * jump of its machine's clock, until the node has asked the others for the time.
  */
-export const isSettled = (clock: Clock): boolean => clock.isSettled?.() ?? true;
+export const isWallClockSettled = (clock: Clock): boolean => clock.isSettled?.() ?? true;
 
 export interface TimerHandle {
   /** Does nothing if the timer has fired. */

@@ -15,7 +15,7 @@ export const TOPIC_NAME_PATTERN: string = `[A-Za-z0-9._-]{1,${TOPIC_NAME_MAX}}`;
  * The name of a topic that never exists. A broker refreshes its metadata before it reports an
  * unknown topic, so a client can ask for this one to get up-to-date metadata.
  */
-export const ABSENT_TOPIC = '__relevo_absent';
+export const NONEXISTENT_TOPIC = '__relevo_absent';
 
 const TOPIC_NAME = new RegExp(`^(?!\\.{1,2}$)${TOPIC_NAME_PATTERN}$`);
 

@@ -19,7 +19,11 @@ test('deadlines fall due in order, whatever was put off, brought forward or canc
             nowMs += one;
             const due = [...expected].filter(([, atMs]) => atMs <= nowMs).map(([key]) => key);
             const taken: number[] = [];
-            for (let key = queue.take(nowMs); key !== undefined; key = queue.take(nowMs))
+            for (
+              let key = queue.takeExpired(nowMs);
+              key !== undefined;
+              key = queue.takeExpired(nowMs)
+            )
               taken.push(key);
             expect(taken.toSorted((a, b) => a - b)).toEqual(due.toSorted((a, b) => a - b));
             for (const key of due) expected.delete(key);

@@ -50,7 +50,7 @@ test.each([
 test('a call of 20 turns waits for only a few of many costly requests', async () => {
   const { budget, compute, clock, timers, runTimers } = slowMachine();
   const flood = Array.from({ length: 40 }, () =>
-    budget.turn(NO_CLIENT, 'GET').then(() => compute(80)),
+    budget.waitForTurn(NO_CLIENT, 'GET').then(() => compute(80)),
   );
   await setImmediate();
   const fromMs = clock.monotonicMs();
@@ -83,14 +83,14 @@ test.each([
   async (_, clientOf, request) => {
     const { budget, compute, clock, timers, runTimers } = slowMachine();
     const flood = Array.from({ length: 900 }, (_, at) =>
-      budget.turn(clientOf(at), request).then(() => compute(1)),
+      budget.waitForTurn(clientOf(at), request).then(() => compute(1)),
     );
     const tookMs: number[] = [];
     const canary = async () => {
       for (let count = 0; count < 20; count++) {
         const dueMs = clock.monotonicMs() + 20;
         await new Promise<void>((resolve) => timers.after(20, resolve));
-        await budget.turn(client('canary'), 'Produce');
+        await budget.waitForTurn(client('canary'), 'Produce');
         compute(1);
         tookMs.push(clock.monotonicMs() - dueMs);
       }
@@ -107,7 +107,7 @@ test('clients get equal time, whatever their requests cost', async () => {
       while (clock.monotonicMs() < 2000 && mayStart(client(String(costMs)), 'Fetch'))
         compute(costMs);
     };
-    const mayStart = budget.turnstile(read);
+    const mayStart = budget.requestGate(read);
     read();
   }
   await runTimers();

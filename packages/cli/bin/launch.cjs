@@ -139,7 +139,7 @@ function run(script) {
 /** Loads every module, so that the cache contains the code of all of them. */
 async function writeCodeCache() {
   const script = compile();
-  await run(script).loadEverything();
+  await run(script).loadAllCommands();
   const draft = `${CODE_CACHE}.${process.pid}`;
   writeFileSync(draft, script.createCachedData());
   renameSync(draft, CODE_CACHE);

@@ -2,12 +2,12 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
-import { savedText } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/saved-text';
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
 import { mirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import type { MirrorRegistry, MirrorSource, MirrorTls } from '@relevo/rpc/gen/client/mirrors';
 import { usageError } from './exit-codes.ts';
-import { chainOf, readKeyStore } from './security/key-stores.ts';
+import { certificateChainOf, readKeyStore } from './security/key-stores.ts';
 import type { KeyStore } from './security/key-stores.ts';
 
 const MECHANISMS: readonly string[] = ['PLAIN', ...SCRAM_MECHANISMS, 'OAUTHBEARER', 'AWS_MSK_IAM'];
@@ -66,7 +66,7 @@ const unescaped = (text: string): string =>
 
 function propertiesIn(path: string): Properties {
   const bytes = readFileSync(path);
-  const unicode = savedText(bytes, { lenient: true });
+  const unicode = decodeTextFile(bytes, { lenient: true });
   const text = (unicode.includes('\uFFFD') ? bytes.toString('latin1') : unicode).replaceAll(
     /\r\n?/g,
     '\n',
@@ -218,7 +218,7 @@ async function tlsOf({ get, values, folder }: Properties, prefix: string): Promi
     ssl('key.password') || ssl('keystore.password'),
   );
   const [key = '', other] = new Set(keys);
-  const chain = key === '' ? [] : chainOf(key, certificates);
+  const chain = key === '' ? [] : certificateChainOf(key, certificates);
   if (other !== undefined || (chain.length === 0 && keys.length + certificates.length > 0))
     throw new Error(`${prefix}ssl.key* must have exactly one private key, and its certificate`);
   const hostCheck = values.get(`${prefix}ssl.endpoint.identification.algorithm`) ?? 'https';

@@ -1,11 +1,11 @@
 /** What `cluster status --check` reports. */
 import type { DescribedCluster } from '@relevo/client';
 import {
-  damageLines,
+  corruptReplicaLines,
   degradedLines,
-  shortageLines,
-  underMinText,
-  type Nodes,
+  fullDiskLines,
+  underMinIsrText,
+  type NodeDescriptions,
 } from './cluster-view.ts';
 import { durationText, plural } from './units.ts';
 
@@ -16,7 +16,10 @@ const SILENT_MAX_MS = 5000;
  * Everything that reduces availability or redundancy; empty: the cluster is healthy. Partitions that are not
  * led by their preferred leader are no problem.
  */
-export function clusterProblems(cluster: DescribedCluster, nodes: Nodes): readonly string[] {
+export function clusterProblems(
+  cluster: DescribedCluster,
+  nodes: NodeDescriptions,
+): readonly string[] {
   const problems: string[] = [];
   const { brokers, controllerId, voters } = cluster;
   if (controllerId < 0) {
@@ -41,12 +44,12 @@ export function clusterProblems(cluster: DescribedCluster, nodes: Nodes): readon
   }
   const counted = [
     [cluster.offline, 'partition', 'without a leader'],
-    [cluster.underMinIsr, 'partition', underMinText(cluster)],
+    [cluster.underMinIsr, 'partition', underMinIsrText(cluster)],
     [cluster.underReplicated, 'partition', 'under-replicated'],
     [cluster.offlineReplicas, 'replica', 'offline'],
   ] as const;
   for (const [number, what, state] of counted) {
     if (number > 0) problems.push(`${plural(number, what)} ${state}`);
   }
-  return [...problems, ...shortageLines(nodes), ...damageLines(nodes)];
+  return [...problems, ...fullDiskLines(nodes), ...corruptReplicaLines(nodes)];
 }

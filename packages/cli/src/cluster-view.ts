@@ -1,24 +1,24 @@
 /** Shows a cluster as tables, for `cluster status` and `start`. */
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import { VERSION } from '@relevo/base/version';
 import type { DescribedCluster } from '@relevo/client';
 import type { NodeDescription } from '@relevo/rpc/gen/client/metadata';
-import { activityLines, type MoveActivity } from './moves/activity.ts';
-import { table } from './output.ts';
+import { moveActivityLines, type MoveActivity } from './moves/activity.ts';
+import { formatTable } from './output.ts';
 import type { Style } from './style.ts';
 import { bytesText, durationText, plural } from './units.ts';
 
 /** Each reachable broker's description of itself, such as its version and disk space, by broker id. */
-export type Nodes = ReadonlyMap<number, NodeDescription>;
+export type NodeDescriptions = ReadonlyMap<number, NodeDescription>;
 
 /** Formats the table of brokers for `cluster status`, with each one's state and its leader and replica counts. */
 const brokersTable = (
   cluster: DescribedCluster,
-  nodes: Nodes,
+  nodes: NodeDescriptions,
   leaving: readonly number[],
   style: Style,
 ): string =>
-  table(
+  formatTable(
     [
       'broker',
       'address',
@@ -78,7 +78,7 @@ export const degradedLines = ({ brokers }: DescribedCluster): string[] =>
 
 /** Returns the table of the controllers, with the role and the log position of each. */
 const quorumTable = (cluster: DescribedCluster, style: Style): string =>
-  table(
+  formatTable(
     ['controller', 'address', 'role', 'log index', 'behind', 'last heard from'],
     [...cluster.voters.toSorted((a, b) => a.id - b.id), ...cluster.observers].map((voter) => {
       // Roles and log positions come from the active controller, so they are unknown if there is
@@ -106,7 +106,7 @@ export function partitionsLine(cluster: DescribedCluster): string {
   const problems = (
     [
       ['without a leader', cluster.offline],
-      [underMinText(cluster), cluster.underMinIsr],
+      [underMinIsrText(cluster), cluster.underMinIsr],
       ['under-replicated', cluster.underReplicated],
       ['not led by the preferred leader', cluster.notPreferred],
     ] as const
@@ -134,20 +134,20 @@ function offlineLines({ ailing }: DescribedCluster): string[] {
 }
 
 /** Returns one line of text for each replica that is still online although its log is corrupt. */
-export const damageLines = (nodes: Nodes): string[] =>
+export const corruptReplicaLines = (nodes: NodeDescriptions): string[] =>
   [...nodes].flatMap(([id, { damagedReplicas }]) =>
     damagedReplicas.map((replica) => `broker ${id} has a damaged replica of ${replica}`),
   );
 
 /** One line per broker whose disk is full. */
-export const shortageLines = (nodes: Nodes): string[] =>
+export const fullDiskLines = (nodes: NodeDescriptions): string[] =>
   [...nodes].flatMap(([id, { disk }]) =>
     disk === undefined || disk.shortage === ''
       ? []
-      : `broker ${id} refuses records: ${printable(disk.shortage)}`,
+      : `broker ${id} refuses records: ${escapeControlCharacters(disk.shortage)}`,
   );
 
-const repairLines = (nodes: Nodes): string[] =>
+const repairLines = (nodes: NodeDescriptions): string[] =>
   [...nodes]
     .filter(([, node]) => node.repairedSegments > 0)
     .map(
@@ -166,7 +166,7 @@ const upgradeLines = ({ features }: DescribedCluster): string[] =>
 
 export const clusterText = (
   cluster: DescribedCluster,
-  nodes: Nodes,
+  nodes: NodeDescriptions,
   activity: MoveActivity,
   style: Style,
 ): string =>
@@ -184,11 +184,11 @@ export const clusterText = (
     quorumTable(cluster, style),
     '',
     (cluster.controllerId < 0 ? 'last known: ' : '') + partitionsLine(cluster),
-    ...activityLines(activity),
+    ...moveActivityLines(activity),
     ...degradedLines(cluster),
     ...offlineLines(cluster),
-    ...shortageLines(nodes),
-    ...damageLines(nodes),
+    ...fullDiskLines(nodes),
+    ...corruptReplicaLines(nodes),
     ...repairLines(nodes),
     ...upgradeLines(cluster),
   ].join('\n');
@@ -203,5 +203,5 @@ export const quorumLine = ({
     : `controller ${controllerId} (term ${controllerTerm}, committed index ${committedIndex})`;
 
 /** Returns the label for partitions with too few in-sync replicas. It mentions racks only if brokers have them. */
-export const underMinText = ({ brokers }: DescribedCluster): string =>
+export const underMinIsrText = ({ brokers }: DescribedCluster): string =>
   `under min.insync.replicas${brokers.some(({ rack }) => rack) ? ' or min.insync.racks' : ''}`;

@@ -6,7 +6,7 @@ import { existsSync, readFileSync } from 'node:fs';
  * Returns the git commit of this program, if known, with `-dirty` appended for uncommitted changes.
  * Release builds read it from `commit.txt`; a source checkout asks git.
  */
-export function findCommit(): string | undefined {
+export function findGitCommit(): string | undefined {
   const file = new URL('commit.txt', import.meta.url);
   if (existsSync(file)) return readFileSync(file, 'utf8').trim() || undefined;
   // --git-dir keeps git from searching parent directories, where it could find an unrelated

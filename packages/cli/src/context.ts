@@ -1,6 +1,6 @@
 /**
- * What every command gets. A command module exports a function that takes a `Host` and returns a
- * commander `Command`. Its action is wrapped by `action`, which creates the `CommandContext` from the
+ * What every command gets. A command module exports a function that takes a `ProcessHost` and returns a
+ * commander `Command`. Its action is wrapped by `commandAction`, which creates the `CommandContext` from the
  * common options, prints errors, and sets the exit code:
  *
  *     export function logCommand(host: Host): Command {
@@ -27,13 +27,13 @@ import { EncodingError } from '@relevo/base/saved-text';
 import { isDestructive } from './destructive-commands.ts';
 import { CommandError, EXIT, usageError, type ExitCode } from './exit-codes.ts';
 import { DEFAULT_BOOTSTRAP, applyProfile, chosenProfile } from './profiles.ts';
-import { Output, type Streams } from './output.ts';
-import type { Connection } from './printed-commands.ts';
+import { Output, type StandardStreams } from './output.ts';
+import type { ConnectionFlags } from './printed-commands.ts';
 import { connectionOptions, withCredentialOptions } from './security/credential-options.ts';
 import { CONNECT_TIMEOUT_MS, credentialVariables, securityFrom } from './security/credentials.ts';
 
 /** A command's access to its process: standard streams, environment, signals and exit code. Tests supply a fake. */
-export interface Host extends Streams {
+export interface ProcessHost extends StandardStreams {
   readonly stdin: Readable & { readonly isTTY?: boolean };
   readonly env: Readonly<Record<string, string | undefined>>;
   /** The path of the CLI's entry script, which is used to spawn broker processes. */
@@ -43,7 +43,7 @@ export interface Host extends Streams {
    * reads it must end by itself.
    */
   readonly signal: AbortSignal;
-  /** The exit code of the process; set by `action`. */
+  /** The exit code of the process; set by `commandAction`. */
   exitCode: ExitCode;
   /**
    * For commands that run until they are stopped. From then on stdout and stderr are a log, which drops what it
@@ -53,15 +53,15 @@ export interface Host extends Streams {
 }
 
 export interface CommandContext {
-  readonly host: Host;
+  readonly host: ProcessHost;
   readonly out: Output;
   readonly signal: AbortSignal;
   /** gRPC addresses of the first brokers to contact. */
   readonly bootstrap: readonly string[];
   /** The options of the command line that say where and how to connect, by their long names. */
-  readonly connectionOptions: Connection;
+  readonly connectionOptions: ConnectionFlags;
   /** The options with which a printed command reaches the same cluster, whatever the environment is then. */
-  readonly connection: Connection;
+  readonly connection: ConnectionFlags;
   /** Whether an option's value is from the profile, and not from the command line. */
   readonly isFromProfile: (option: string) => boolean;
   /** Returns the TLS options and credentials for connecting. The first call may prompt for a password. */
@@ -104,8 +104,8 @@ export const withClusterOptions = (command: Command): Command =>
  * Makes a commander action from `run`. `run` gets the context, then the arguments and options from
  * commander, and resolves to the exit code; undefined means 0.
  */
-export function action<Args extends readonly unknown[]>(
-  host: Host,
+export function commandAction<Args extends readonly unknown[]>(
+  host: ProcessHost,
   run: (context: CommandContext, ...args: Args) => Promise<ExitCode | void> | void,
 ): (...args: unknown[]) => Promise<void> {
   return async (...args) => {
@@ -113,12 +113,12 @@ export function action<Args extends readonly unknown[]>(
     if (!(command instanceof Command))
       throw new TypeError('the action was not called by commander');
     let out = new Output(host, command.opts<CommonOptions>().json === true);
-    let session: Session | undefined;
+    let session: ClusterSession | undefined;
     try {
       const unused = useProfile(host, command);
       if (command.opts<CommonOptions>().json === true && !out.json) out = new Output(host, true);
       if (unused.length > 0 && !out.json) out.note(...unused);
-      session = new Session(host, connectionOptions(command));
+      session = new ClusterSession(host, connectionOptions(command));
       if (talksToCluster(command)) out.connection = connectionInUse(host.env, session.given);
       out.names = command.args;
       const context = contextOf(host, out, session, command);
@@ -139,7 +139,12 @@ export function action<Args extends readonly unknown[]>(
   };
 }
 
-function contextOf(host: Host, out: Output, session: Session, command: Command): CommandContext {
+function contextOf(
+  host: ProcessHost,
+  out: Output,
+  session: ClusterSession,
+  command: Command,
+): CommandContext {
   const { follow, watch } = command.opts<CommonOptions>();
   const waits = follow === true || watch === true;
   return {
@@ -172,15 +177,15 @@ const talksToCluster = ({ options }: Command): boolean =>
   options.some(({ long }) => long === '--profile');
 
 /** Completes the options of a command that talks to a cluster. Returns notes about settings that it leaves out. */
-function useProfile({ env }: Host, command: Command): readonly string[] {
+function useProfile({ env }: ProcessHost, command: Command): readonly string[] {
   if (!talksToCluster(command)) return [];
   const profile = chosenProfile(env, command.opts<CommonOptions>().profile);
   return profile === undefined ? [] : applyProfile(command, profile);
 }
 
 /** Reads the environment variable RELEVO_BOOTSTRAP, or else RELEVO_BROKERS. Undefined if neither is set. */
-export function addressVariable(
-  env: Host['env'],
+export function bootstrapFromEnvironment(
+  env: ProcessHost['env'],
 ): { readonly name: string; readonly value: string } | undefined {
   for (const name of ['RELEVO_BOOTSTRAP', 'RELEVO_BROKERS']) {
     const value = env[name];
@@ -193,7 +198,7 @@ export function addressVariable(
  * Returns the bootstrap addresses. In order of precedence, they come from --bootstrap, --profile,
  * RELEVO_BOOTSTRAP (or its old name RELEVO_BROKERS), the current profile, or the default.
  */
-export function bootstrapFrom(env: Host['env'], options: AddressOptions): readonly string[] {
+export function bootstrapFrom(env: ProcessHost['env'], options: AddressOptions): readonly string[] {
   const { value = DEFAULT_BOOTSTRAP } = chosenAddress(env, options) ?? {};
   const addresses = value.split(',').map((address) => address.trim());
   const wrong = addresses.find((address) => (parseHostPort(address)?.port ?? 0) === 0);
@@ -211,11 +216,11 @@ interface AddressOptions {
 
 /** The bootstrap addresses as the user wrote them, and the name of their source. Undefined means the default. */
 function chosenAddress(
-  env: Host['env'],
+  env: ProcessHost['env'],
   options: AddressOptions,
 ): { readonly name: string; readonly value: string; readonly profile?: string } | undefined {
   if (options.bootstrap !== undefined) return { name: '--bootstrap', value: options.bootstrap };
-  const variable = addressVariable(env);
+  const variable = bootstrapFromEnvironment(env);
   if (variable !== undefined && options.profile === undefined) return variable;
   const profile = chosenProfile(env, options.profile);
   const value = profile?.settings['bootstrap'];
@@ -227,7 +232,7 @@ function chosenAddress(
  * The typed options, and the address if it is from a variable or a profile. A variable may have been set for
  * one command only, and the current profile may be another when a command is pasted.
  */
-function connectionInUse(env: Host['env'], typed: Connection): Connection {
+function connectionInUse(env: ProcessHost['env'], typed: ConnectionFlags): ConnectionFlags {
   const address = chosenAddress(env, typed);
   if (address === undefined) return typed;
   const { value, profile } = address;
@@ -237,14 +242,14 @@ function connectionInUse(env: Host['env'], typed: Connection): Connection {
   return namesProfile ? { ...typed, profile } : { ...typed, bootstrap: value };
 }
 
-class Session {
+class ClusterSession {
   readonly given: CommandContext['connectionOptions'];
   connectedInMs = 0;
-  readonly #host: Host;
+  readonly #host: ProcessHost;
   #security: Promise<ConnectionSecurity> | undefined;
   #connection: Promise<Relevo> | undefined;
 
-  constructor(host: Host, given: CommandContext['connectionOptions']) {
+  constructor(host: ProcessHost, given: CommandContext['connectionOptions']) {
     this.#host = host;
     this.given = given;
   }
@@ -315,7 +320,7 @@ class Session {
 
 /** Prints an error on stderr and returns the exit code for it. */
 export function printError(out: Output, thrown: unknown): ExitCode {
-  const { message, code, exitCode } = explain(thrown);
+  const { message, code, exitCode } = explainError(thrown);
   // Only the CLI's own error messages may span several lines. In other errors, a line break could
   // come from untrusted input, such as a group id, so it is escaped.
   const isLaidOut = thrown instanceof CommandError || code === 'INTERNAL';
@@ -340,12 +345,12 @@ interface Explanation {
   readonly exitCode: ExitCode;
 }
 
-export function explain(thrown: unknown): Explanation {
+export function explainError(thrown: unknown): Explanation {
   if (thrown instanceof CommandError) {
     return { message: thrown.message, code: kindOf(thrown.exitCode), exitCode: thrown.exitCode };
   }
-  if (thrown instanceof AmbiguityError) return explain(usageError(thrown.message));
-  if (thrown instanceof EncodingError) return explain(new CommandError(thrown.message));
+  if (thrown instanceof AmbiguityError) return explainError(usageError(thrown.message));
+  if (thrown instanceof EncodingError) return explainError(new CommandError(thrown.message));
   if (thrown instanceof ApiError) {
     return { message: thrown.message, code: thrown.code, exitCode: EXIT.failed };
   }

@@ -1,6 +1,6 @@
 /** The commands that delete, skip or take away something. They say in which cluster they did it. */
 import type { Command } from 'commander';
-import { pathOf } from './profiles.ts';
+import { commandPathOf } from './profiles.ts';
 
 const DESTRUCTIVE: Readonly<Record<string, readonly string[]>> = {
   acl: ['deny', 'revoke'],
@@ -24,7 +24,7 @@ const DESTRUCTIVE: Readonly<Record<string, readonly string[]>> = {
 
 /** Whether the parsed command is destructive, and more than a preview. */
 export function isDestructive(command: Command): boolean {
-  const [group = '', verb = ''] = pathOf(command).split('.');
+  const [group = '', verb = ''] = commandPathOf(command).split('.');
   const { execute, dryRun } = command.opts<{ execute?: boolean; dryRun?: boolean }>();
   const needsExecute = command.options.some(({ long }) => long === '--execute');
   const isPreview = dryRun === true || (needsExecute && execute !== true);

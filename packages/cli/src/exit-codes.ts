@@ -1,4 +1,4 @@
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 
 /**
  * Exit codes, for scripts. 78 is EX_CONFIG of sysexits.h: a supervisor should not restart the process,
@@ -41,4 +41,4 @@ export const asError = (thrown: unknown): Error =>
 
 /** Returns an error for a wrong command line. The message is escaped, because it may quote arguments. */
 export const usageError = (message: string): CommandError =>
-  new CommandError(printable(message), EXIT.usage);
+  new CommandError(escapeControlCharacters(message), EXIT.usage);

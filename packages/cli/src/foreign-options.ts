@@ -118,7 +118,7 @@ const HINTS: Readonly<Record<string, Hints>> = {
 };
 
 /** Adds Relevo's equivalent to an "unknown option" error, if the option is one of Kafka's tools, kcat or rpk. */
-export function withForeignHint(command: Command, message: string): string {
+export function withKafkaOptionHint(command: Command, message: string): string {
   const option = /unknown option '([^'=]+)/.exec(message)?.[1];
   if (option !== undefined) {
     const hint = hintFor(command, option);

@@ -8,7 +8,12 @@
  * Binary input is split at LF, and is otherwise left unchanged.
  */
 import { concatBytes, utf8Encode } from '@relevo/base/bytes';
-import { markedEncoding, plainText, unmarkedUtf16, type Encoding } from '@relevo/base/saved-text';
+import {
+  encodingFromBom,
+  plainText,
+  detectUtf16WithoutBom,
+  type Encoding,
+} from '@relevo/base/saved-text';
 import { CommandError } from './exit-codes.ts';
 import { LineSplitter } from './lines.ts';
 
@@ -18,10 +23,10 @@ const MARK_BYTES = 3;
 /** The most bytes of an unfinished first line that are buffered to detect the encoding. */
 const HEAD_BYTES_MAX = 64 * 1024;
 
-export type Expected = 'text' | 'binary' | 'either';
+export type ExpectedInput = 'text' | 'binary' | 'either';
 
 export class InputLines {
-  readonly #expected: Expected;
+  readonly #expected: ExpectedInput;
   readonly #splitter = new LineSplitter();
   /** The start of the input, which is buffered until the encoding is known. */
   #head: Uint8Array | undefined = new Uint8Array(0);
@@ -31,7 +36,7 @@ export class InputLines {
   /** Lines end with CR alone, as in files of old Mac programs. */
   #isCrOnly = false;
 
-  constructor(expected: Expected) {
+  constructor(expected: ExpectedInput) {
     this.#expected = expected;
     if (expected === 'binary') this.#head = undefined;
   }
@@ -67,7 +72,7 @@ export class InputLines {
       const line = firstLine(bytes, isLast, this.#expected);
       if (line === undefined) return new Uint8Array(0);
       this.#head = undefined;
-      const encoding = this.#encodingOf(line);
+      const encoding = this.#detectEncoding(line);
       this.#isText = encoding !== undefined;
       const text = encoding && plainText(line, encoding, { stream: !isLast });
       this.#isCrOnly = text !== undefined && text.includes('\r') && !text.includes('\n');
@@ -88,10 +93,10 @@ export class InputLines {
   }
 
   /** Detects the encoding from the first line. Returns undefined for binary input. */
-  #encodingOf(line: Uint8Array): Encoding | undefined {
-    const marked = markedEncoding(line);
+  #detectEncoding(line: Uint8Array): Encoding | undefined {
+    const marked = encodingFromBom(line);
     if (marked === undefined) {
-      return this.#expected === 'text' ? (unmarkedUtf16(line) ?? 'utf-8') : undefined;
+      return this.#expected === 'text' ? (detectUtf16WithoutBom(line) ?? 'utf-8') : undefined;
     }
     // Binary data may start with a UTF-16 byte order mark by chance. So accept UTF-16 only if the
     // decoded line also contains an ASCII character, such as a line end.
@@ -104,7 +109,7 @@ export class InputLines {
     if (!this.#isText) return line;
     const text = this.#isCrlf && endsWithCr(line) ? line.subarray(0, -1) : line;
     // Concatenated files each have a byte order mark, so any line can start with one.
-    return markedEncoding(text) === 'utf-8' && isText(text) ? text.subarray(MARK_BYTES) : text;
+    return encodingFromBom(text) === 'utf-8' && isText(text) ? text.subarray(MARK_BYTES) : text;
   }
 }
 
@@ -112,8 +117,12 @@ const isText = (line: Uint8Array): boolean => plainText(line, 'utf-8') !== undef
 const endsWithCr = (line: Uint8Array): boolean => line.at(-1) === CR && isText(line);
 
 /** Returns the first line with its line end, or undefined if more bytes are needed. */
-function firstLine(head: Uint8Array, isLast: boolean, expected: Expected): Uint8Array | undefined {
-  const marked = markedEncoding(head);
+function firstLine(
+  head: Uint8Array,
+  isLast: boolean,
+  expected: ExpectedInput,
+): Uint8Array | undefined {
+  const marked = encodingFromBom(head);
   const isLittleEndian =
     marked === 'utf-16le' || (expected === 'text' && head[1] === 0 && head[3] === 0);
   const lf = head.indexOf(LF);

@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { messageOf } from '@relevo/base/errors';
 import type { CommandContext } from './context.ts';
-import { rendered } from './style.ts';
+import { sanitizeForTerminal } from './style.ts';
 
 /** Returns a function that prints a --watch update. On a terminal, each update overwrites the previous one. */
 export async function liveDisplay({ out, host }: CommandContext): Promise<(text: string) => void> {
@@ -10,11 +10,11 @@ export async function liveDisplay({ out, host }: CommandContext): Promise<(text:
   const { createLogUpdate } = await import('log-update');
   const update = createLogUpdate(host.stdout);
   return (text) =>
-    update(`${rendered(text)}\n\n${new Date().toLocaleTimeString()}, Ctrl-C to stop`);
+    update(`${sanitizeForTerminal(text)}\n\n${new Date().toLocaleTimeString()}, Ctrl-C to stop`);
 }
 
 /** Shows what `look` returns, again and again, until Ctrl-C. */
-export async function watch(
+export async function watchUntilInterrupted(
   context: CommandContext,
   everyMs: number,
   look: () => Promise<string>,
@@ -23,11 +23,11 @@ export async function watch(
   const show = await liveDisplay(context);
   while (!signal.aborted && out.open) {
     try {
-      show(out.pastable(await look()));
+      show(out.withConnectionInCommands(await look()));
     } catch (thrown) {
       // Show the error and keep refreshing: it may be temporary, as during a controller election.
       const error = messageOf(thrown);
-      show(out.pastable(out.json ? JSON.stringify({ error }) : error));
+      show(out.withConnectionInCommands(out.json ? JSON.stringify({ error }) : error));
     }
     await delay(everyMs, undefined, { signal }).catch(() => undefined);
   }

@@ -10,21 +10,33 @@
 import type { Writable } from 'node:stream';
 import { createRequire } from 'node:module';
 import type Table from 'cli-table3';
-import { printable, printableCopy } from '@relevo/base/printable';
+import { escapeControlCharacters, escapeControlCharactersDeep } from '@relevo/base/printable';
 import { CommandError, EXIT } from './exit-codes.ts';
-import { dataIn, jsonWithConnection, withConnection, type Connection } from './printed-commands.ts';
-import { NO_STYLE, escaped, rendered, styleOf, type Environment, type Style } from './style.ts';
+import {
+  commandLikeData,
+  jsonWithConnection,
+  withConnection,
+  type ConnectionFlags,
+} from './printed-commands.ts';
+import {
+  NO_STYLE,
+  escaped,
+  sanitizeForTerminal,
+  styleOf,
+  type Environment,
+  type Style,
+} from './style.ts';
 
 const require = createRequire(import.meta.url);
 
-export interface Streams {
+export interface StandardStreams {
   /** The environment variables, from which NO_COLOR and FORCE_COLOR are read. */
   readonly env?: Environment;
   readonly stdout: Writable & { readonly isTTY?: boolean; readonly columns?: number };
   readonly stderr: Writable & { readonly isTTY?: boolean; readonly columns?: number };
 }
 
-export type Cell = string | number | boolean | null | undefined;
+export type TableCell = string | number | boolean | null | undefined;
 
 /** The cluster that a destructive command changes. */
 export interface ChangedCluster {
@@ -42,19 +54,19 @@ export class Output {
   /** Colours for errors and notes. */
   readonly noteStyle: Style;
   /** The connection that printed commands get. */
-  connection: Connection = {};
+  connection: ConnectionFlags = {};
   /** The arguments of the command line, which messages quote. */
   names: readonly string[] = [];
   /** Set for a destructive command once it has connected. Its results then name the cluster. */
   changedCluster: ChangedCluster | undefined;
   #hasNotedCluster = false;
-  readonly #streams: Streams;
+  readonly #streams: StandardStreams;
   readonly #gone = new AbortController();
   /** Why stdout could not be written. */
   #failure: Error | undefined;
   #drained: Promise<void> | undefined;
 
-  constructor(streams: Streams, json: boolean) {
+  constructor(streams: StandardStreams, json: boolean) {
     this.#streams = streams;
     this.json = json;
     this.style = json ? NO_STYLE : styleOf(streams.stdout, streams.env ?? {});
@@ -111,15 +123,19 @@ export class Output {
 
   /** Prints the command's result: `value` as one line of JSON with --json, and otherwise `human(value)`. */
   result<Value>(value: Value, human: (shown: Value) => string): void {
-    const text = this.json ? JSON.stringify(this.#withCluster(value)) : human(printableCopy(value));
-    const data = text.includes('relevo ') ? printableCopy(dataIn(value)) : [];
-    if (text !== '') this.verbatimLine(this.pastable(text, data));
+    const text = this.json
+      ? JSON.stringify(this.#withCluster(value))
+      : human(escapeControlCharactersDeep(value));
+    const data = text.includes('relevo ')
+      ? escapeControlCharactersDeep(commandLikeData(value))
+      : [];
+    if (text !== '') this.verbatimLine(this.withConnectionInCommands(text, data));
     this.noteCluster();
   }
 
   /** Like `result`, for stored data such as a schema: text in it that looks like a command stays as it is. */
   verbatimResult<Value>(value: Value, human: (shown: Value) => string): void {
-    const text = this.json ? JSON.stringify(value) : human(printableCopy(value));
+    const text = this.json ? JSON.stringify(value) : human(escapeControlCharactersDeep(value));
     if (text !== '') this.verbatimLine(text);
   }
 
@@ -138,7 +154,7 @@ export class Output {
   }
 
   /** Adds the connection to the commands in a text, which may be a line of JSON, but not to those in `data`. */
-  pastable(text: string, data: readonly string[] = []): string {
+  withConnectionInCommands(text: string, data: readonly string[] = []): string {
     const isJson = this.json && /^(\{.*\}|\[.*\])$/s.test(text);
     return (isJson ? jsonWithConnection : withConnection)(text, this.connection, [
       ...this.names,
@@ -148,23 +164,23 @@ export class Output {
 
   /** Prints a line on stdout. */
   line(text: string): void {
-    this.verbatimLine(this.pastable(text));
+    this.verbatimLine(this.withConnectionInCommands(text));
   }
 
   /** Like `line`, for stored data such as a record. */
   verbatimLine(text: string): void {
-    if (this.open) this.#streams.stdout.write(`${rendered(text)}\n`);
+    if (this.open) this.#streams.stdout.write(`${sanitizeForTerminal(text)}\n`);
   }
 
   /** Writes bytes to stdout; resolves when more may be written. */
   async bytes(chunk: Uint8Array): Promise<void> {
     const { stdout } = this.#streams;
     if (!this.open || stdout.write(chunk)) return;
-    await this.#room();
+    await this.#untilDrained();
   }
 
   /** Resolves when stdout has drained, closed or failed. */
-  #room(): Promise<void> {
+  #untilDrained(): Promise<void> {
     const { stdout } = this.#streams;
     const gone = this.#gone.signal;
     this.#drained ??= new Promise((resolve) => {
@@ -182,14 +198,16 @@ export class Output {
 
   /** Prints one line on stderr for each argument. */
   note(...lines: readonly string[]): void {
-    const text = lines.map((line) => escaped(this.pastable(line))).join('\n');
-    this.#streams.stderr.write(`${rendered(text)}\n`);
+    const text = lines.map((line) => escaped(this.withConnectionInCommands(line))).join('\n');
+    this.#streams.stderr.write(`${sanitizeForTerminal(text)}\n`);
   }
 
   /** Replaces the last line of stderr, if it is a terminal. */
   progress(text: string): void {
     if (this.progressTerminal)
-      this.#streams.stderr.write(`\r\u001b[2K${printable(this.pastable(text))}`);
+      this.#streams.stderr.write(
+        `\r\u001b[2K${escapeControlCharacters(this.withConnectionInCommands(text))}`,
+      );
   }
 
   /** Removes the progress line. */
@@ -199,9 +217,9 @@ export class Output {
 }
 
 /** A text table. Columns of numbers are right-aligned, except the first column, which names the row. */
-export function table(
+export function formatTable(
   head: readonly string[],
-  rows: readonly (readonly Cell[])[],
+  rows: readonly (readonly TableCell[])[],
   style: Style = NO_STYLE,
 ): string {
   // Load the table library lazily, because it would take a tenth of the CLI's start-up time.
@@ -226,7 +244,7 @@ export function table(
     .join('\n');
 }
 
-const show = (cell: Cell): string =>
+const show = (cell: TableCell): string =>
   cell === undefined || cell === null ? '-' : escaped(String(cell));
 
 /** The border characters for cli-table3 that give a table without borders, which is easy to copy and parse. */

@@ -2,12 +2,12 @@
 import { ApiError } from '@relevo/base/errors';
 import { parseDuration } from '@relevo/base/quantities';
 import type { ResetPosition, StartPosition } from '@relevo/client';
-import { mistakenTimeMs } from '@relevo/domain/mistaken-time';
+import { timeMistakenForOffsetMs } from '@relevo/domain/mistaken-time';
 import { DELAY_MAX_MS } from '@relevo/domain/queue-headers';
 import { parseTime } from '@relevo/http-api/time';
 import { usageError } from './exit-codes.ts';
 import type { Output } from './output.ts';
-import { isoTime, noteMoment } from './time.ts';
+import { isoTime, noteParsedTime } from './time.ts';
 
 /** Parses the value of `option`: `earliest`, `latest`, an offset, a time or an age. */
 export function parsePosition(text: string, nowMs: number, option = '--from'): StartPosition {
@@ -29,15 +29,15 @@ export function parsePosition(text: string, nowMs: number, option = '--from'): S
  * Refuses an offset that was probably meant as a time. `logEnds` is called only for a number that looks like one.
  * `advice` gets the right spelling of that time.
  */
-export async function refuseMistakenTime(
+export async function refuseTimeAsOffset(
   offset: number,
   logEnds: () => Promise<readonly number[]> | readonly number[],
   advice: (time: string) => string,
 ): Promise<void> {
   const nowMs = Date.now();
-  if (mistakenTimeMs(offset, 0, nowMs) === undefined) return;
+  if (timeMistakenForOffsetMs(offset, 0, nowMs) === undefined) return;
   const logEnd = (await logEnds()).reduce((highest, end) => Math.max(highest, end), 0);
-  const timeMs = mistakenTimeMs(offset, logEnd, nowMs);
+  const timeMs = timeMistakenForOffsetMs(offset, logEnd, nowMs);
   if (timeMs === undefined) return;
   throw new ApiError(
     'OFFSET_OUT_OF_RANGE',
@@ -45,7 +45,7 @@ export async function refuseMistakenTime(
   );
 }
 
-/** Like `refuseMistakenTime`, for an option that also takes times. */
+/** Like `refuseTimeAsOffset`, for an option that also takes times. */
 export async function checkPosition(
   option: string,
   position: ResetPosition,
@@ -53,11 +53,11 @@ export async function checkPosition(
 ): Promise<void> {
   if (typeof position !== 'object' || !('offset' in position)) return;
   const advice = (time: string): string => `for that time, write ${option} ${time}`;
-  await refuseMistakenTime(position.offset, logEnds, advice);
+  await refuseTimeAsOffset(position.offset, logEnds, advice);
 }
 
 /** Parses a date or an age such as `15m` to a Unix timestamp in ms, and prints the resulting time on stderr. */
-export function momentOption(
+export function timestampOption(
   out: Output,
   option: string,
   text: string | undefined,
@@ -67,7 +67,7 @@ export function momentOption(
   const timestamp = ageMs === undefined ? parseTime(text) : Date.now() - ageMs;
   if (timestamp === undefined)
     throw usageError(`${option} ${text}: use a time (2026-11-21T08:00:00Z) or an age (15m)`);
-  noteMoment(out, `${option} ${text}`, { timestamp });
+  noteParsedTime(out, `${option} ${text}`, { timestamp });
   return Math.max(0, timestamp);
 }
 

@@ -10,7 +10,7 @@ import { CLUSTER_COMMAND_PATTERN } from '@relevo/base/cluster-commands';
 import { shellOption } from '@relevo/base/shell-words';
 
 /** The options that say where and how to connect, by their long names. None of them is a secret. */
-export type Connection = Readonly<Record<string, string>>;
+export type ConnectionFlags = Readonly<Record<string, string>>;
 
 /** A word of a shell, without the punctuation that follows it in a sentence. */
 const WORD = String.raw`(?:'[^'\n]*'|\\['\\]|[\w/@+=-]|[.,:](?=[\w'/]))+`;
@@ -26,7 +26,7 @@ const ADVICE_KEY =
   /^(advice|blockers|change|do|error|event|found|message|notes?|problems?|reasons?|warnings?|why)$/;
 
 /** Formats a connection as words of a shell. */
-export const connectionWords = ({ tls, ...connection }: Connection): string[] => [
+export const connectionArguments = ({ tls, ...connection }: ConnectionFlags): string[] => [
   ...(tls === undefined ? [] : ['--tls']),
   ...Object.entries(connection).map(([name, value]) => shellOption(name, value)),
 ];
@@ -38,11 +38,11 @@ export const connectionWords = ({ tls, ...connection }: Connection): string[] =>
  */
 export function withConnection(
   text: string,
-  connection: Connection,
+  connection: ConnectionFlags,
   data: readonly string[] = [],
 ): string {
   if (!text.includes('relevo ')) return text;
-  const options = connectionWords(connection).join(' ');
+  const options = connectionArguments(connection).join(' ');
   if (options === '') return text;
   return text.replaceAll(COMMAND, (whole: string, name: string, rest: string, at: number) => {
     if (data.some((one) => one.includes(name) && covers(text, one, at))) return whole;
@@ -62,7 +62,7 @@ function covers(text: string, part: string, at: number): boolean {
 /** Does what `withConnection` does, for the advice in a line of JSON. */
 export function jsonWithConnection(
   json: string,
-  connection: Connection,
+  connection: ConnectionFlags,
   data: readonly string[] = [],
 ): string {
   if (!json.includes('relevo ')) return json;
@@ -75,10 +75,10 @@ export function jsonWithConnection(
 }
 
 /** The strings in a result that are no advice, but could be taken for a command. */
-export function dataIn(value: unknown, key = ''): string[] {
+export function commandLikeData(value: unknown, key = ''): string[] {
   if (typeof value === 'string')
     return value.includes('relevo ') && !ADVICE_KEY.test(key) ? [value] : [];
-  if (Array.isArray(value)) return value.flatMap((one) => dataIn(one, key));
+  if (Array.isArray(value)) return value.flatMap((one) => commandLikeData(one, key));
   if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return [];
-  return Object.entries(value).flatMap(([name, one]) => dataIn(one, name));
+  return Object.entries(value).flatMap(([name, one]) => commandLikeData(one, name));
 }

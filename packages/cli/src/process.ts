@@ -3,7 +3,7 @@ import { Writable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
 import { hasLeftTerminal, releaseGoneTerminalAtExit } from '@relevo/runtime/hangup';
 import { logOutput } from '@relevo/runtime/log-output';
-import type { Host } from './context.ts';
+import type { ProcessHost } from './context.ts';
 import { EXIT } from './exit-codes.ts';
 import { loadCommands, runProgram } from './program.ts';
 
@@ -11,7 +11,7 @@ const INTERRUPTED = 130;
 
 let ignoresHangup = false;
 
-const host: Host = {
+const host: ProcessHost = {
   stdin: process.stdin,
   stdout: process.stdout,
   stderr: process.stderr,
@@ -40,7 +40,7 @@ const host: Host = {
 };
 
 /** Returns a stream to the same output whose writes never wait and never fail. */
-function asLog({ fd, isTTY, columns }: NodeJS.WriteStream & { fd: number }): Host['stdout'] {
+function asLog({ fd, isTTY, columns }: NodeJS.WriteStream & { fd: number }): ProcessHost['stdout'] {
   const output = logOutput(fd);
   const write = (chunk: Buffer, _: unknown, done: () => void): void => {
     if (chunk.length > 0) output.write(chunk.toString());
@@ -61,7 +61,7 @@ export async function main(): Promise<void> {
  *
  * @public Called by bin/launch.cjs, for the code cache.
  */
-export async function loadEverything(): Promise<void> {
+export async function loadAllCommands(): Promise<void> {
   await loadCommands();
   await import('@relevo/client');
   await import('@relevo/server/main');

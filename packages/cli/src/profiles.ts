@@ -13,8 +13,8 @@ import { mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'no
 import { dirname, join } from 'node:path';
 import type { Command, Option } from 'commander';
 import { messageOf } from '@relevo/base/errors';
-import { nearest } from '@relevo/base/nearest';
-import { savedText } from '@relevo/base/saved-text';
+import { closestSpelling } from '@relevo/base/nearest';
+import { decodeTextFile } from '@relevo/base/saved-text';
 import { CommandError, EXIT, usageError } from './exit-codes.ts';
 import { isCredentialOption, type CredentialSettings } from './security/credential-options.ts';
 import type { Environment } from './style.ts';
@@ -42,7 +42,7 @@ export function readProfiles(env: Environment): Profiles {
   if (file === undefined) return NONE;
   let text: string;
   try {
-    text = savedText(readFileSync(file), { lenient: true });
+    text = decodeTextFile(readFileSync(file), { lenient: true });
   } catch (thrown) {
     if (thrown instanceof Error && 'code' in thrown && thrown.code === 'ENOENT') return NONE;
     throw unusable(file, messageOf(thrown), thrown);
@@ -119,7 +119,7 @@ export function chosenProfile(
 export function profileNamed(profiles: Profiles['profiles'], name: string): Profile {
   const settings = Object.hasOwn(profiles, name) ? profiles[name] : undefined;
   if (settings !== undefined) return settings;
-  const near = nearest(name, Object.keys(profiles));
+  const near = closestSpelling(name, Object.keys(profiles));
   const hint =
     near === undefined ? 'list the profiles with "relevo profile list"' : `did you mean "${near}"?`;
   throw usageError(`profile "${name}" does not exist: ${hint}`);
@@ -165,7 +165,7 @@ export const withoutSecrets = (settings: Profile): Profile =>
  * command, so that a profile's `group`, meant for consuming, is not used by `acl allow`.
  */
 const isSpared = (command: Command, setting: string): boolean =>
-  /^(acl|audit|mirror|quota|schema|user)\b/.test(pathOf(command)) &&
+  /^(acl|audit|mirror|quota|schema|user)\b/.test(commandPathOf(command)) &&
   setting !== 'json' &&
   !setting.includes('.');
 
@@ -191,7 +191,7 @@ const REDIRECTING: Readonly<Record<string, readonly string[]>> = {
 
 /** Whether a setting would redirect the command. One that names exactly this command is meant for it. */
 function redirects(command: Command, setting: string, option: Option): boolean {
-  const path = pathOf(command);
+  const path = commandPathOf(command);
   return REDIRECTING[path]?.includes(option.name()) === true && !setting.startsWith(`${path}.`);
 }
 
@@ -205,7 +205,7 @@ export function applyProfile(command: Command, { name, settings }: NamedProfile)
   const applied: Option[] = [];
   const notes: string[] = [];
   for (const [setting, value] of Object.entries(settings)) {
-    const option = optionFor(command, setting);
+    const option = optionForSetting(command, setting);
     // Skip --bootstrap, which `bootstrapFrom` resolves together with RELEVO_BOOTSTRAP.
     if (option === undefined || option.long === '--bootstrap' || given.includes(option)) continue;
     if (isCredentialOption(option) || isSpared(command, setting)) continue;
@@ -218,7 +218,7 @@ export function applyProfile(command: Command, { name, settings }: NamedProfile)
       continue;
     }
     try {
-      const parsed = valueOf(option, value);
+      const parsed = parseSettingValue(option, value);
       command.setOptionValueWithSource(option.attributeName(), parsed, 'config');
       if (parsed !== false) applied.push(option);
     } catch (thrown) {
@@ -253,21 +253,21 @@ const REPLACING: Readonly<Record<string, readonly (readonly [string, string])[]>
 };
 
 const replaces = (command: Command, given: Option, option: Option): boolean =>
-  (REPLACING[pathOf(command)] ?? []).some(
+  (REPLACING[commandPathOf(command)] ?? []).some(
     ([first, second]) => given.long === first && option.long === second,
   );
 
 /** Finds the option of `command` that a profile setting refers to, such as --format for `consume.format`. */
-export function optionFor(command: Command, setting: string): Option | undefined {
+export function optionForSetting(command: Command, setting: string): Option | undefined {
   const at = setting.lastIndexOf('.');
   const scope = setting.slice(0, Math.max(at, 0));
-  const path = pathOf(command);
+  const path = commandPathOf(command);
   if (scope !== '' && scope !== path && !path.startsWith(`${scope}.`)) return undefined;
   return command.options.find(({ long }) => long === `--${setting.slice(at + 1)}`);
 }
 
 /** Parses the text of a profile setting as a value of the CLI option. Throws if it is invalid. */
-export function valueOf(option: Option, text: string): unknown {
+export function parseSettingValue(option: Option, text: string): unknown {
   if (option.isBoolean()) {
     if (text === 'true' || text === 'false') return text === 'true';
     throw new Error('use true or false');
@@ -278,9 +278,9 @@ export function valueOf(option: Option, text: string): unknown {
 }
 
 /** Returns the dotted path of a command, such as `topic.create`. */
-export function pathOf(command: Command): string {
+export function commandPathOf(command: Command): string {
   const { parent } = command;
   if (parent === null) return '';
-  const above = pathOf(parent);
+  const above = commandPathOf(parent);
   return above === '' ? command.name() : `${above}.${command.name()}`;
 }

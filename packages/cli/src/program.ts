@@ -5,16 +5,16 @@
 import { AmbiguityError } from '@relevo/base/quantities';
 import { VERSION } from '@relevo/base/version';
 import { Command, CommanderError } from 'commander';
-import { printError, type Host } from './context.ts';
+import { printError, type ProcessHost } from './context.ts';
 import { refuseEmptyValues } from './empty-values.ts';
 import { CommandError, EXIT } from './exit-codes.ts';
-import { withForeignHint } from './foreign-options.ts';
+import { withKafkaOptionHint } from './foreign-options.ts';
 import { Output } from './output.ts';
-import { ALWAYS, hasColours, rendered, styleOf } from './style.ts';
+import { COLOUR_STYLE, hasColours, sanitizeForTerminal, styleOf } from './style.ts';
 
 interface Entry {
   readonly summary: string;
-  readonly load: () => Promise<(host: Host) => Command>;
+  readonly load: () => Promise<(host: ProcessHost) => Command>;
 }
 
 const COMMANDS: Readonly<Record<string, Entry>> = {
@@ -134,7 +134,7 @@ const COMMANDS: Readonly<Record<string, Entry>> = {
     summary: 'keep addresses and options of clusters under names',
     load: async () => {
       const { profileCommand } = await import('./commands/profile.ts');
-      return (host) => profileCommand(host, () => wholeProgram(host));
+      return (host) => profileCommand(host, () => programWithAllCommands(host));
     },
   },
   completion: {
@@ -144,7 +144,7 @@ const COMMANDS: Readonly<Record<string, Entry>> = {
 };
 
 /** Runs one command line and sets `host.exitCode`. User errors are printed, not thrown. */
-export async function runProgram(argv: readonly string[], host: Host): Promise<void> {
+export async function runProgram(argv: readonly string[], host: ProcessHost): Promise<void> {
   const out = new Output(host, asksForJson(argv));
   if (argv[0] === COMPLETE) {
     const { printSuggestions } = await import('./commands/completion.ts');
@@ -168,7 +168,7 @@ export async function runProgram(argv: readonly string[], host: Host): Promise<v
     });
     if (thrown.code === 'commander.version' && host.exitCode === EXIT.ok) {
       // Print the git commit on stderr, because scripts expect only the version number on stdout.
-      const { findCommit } = await import('./commit.ts');
+      const { findGitCommit: findCommit } = await import('./commit.ts');
       host.stderr.write(`commit ${findCommit() ?? 'unknown'}\n`);
     }
   }
@@ -179,7 +179,7 @@ const COMPLETE = '__complete';
 
 /** Builds the CLI's command tree. Only the commands in `names` are loaded; the others are stubs for --help. */
 async function programWith(
-  host: Host,
+  host: ProcessHost,
   names: readonly (string | undefined)[],
   json = false,
 ): Promise<Command> {
@@ -195,7 +195,7 @@ async function programWith(
   return program;
 }
 
-export const wholeProgram = (host: Host): Promise<Command> =>
+export const programWithAllCommands = (host: ProcessHost): Promise<Command> =>
   programWith(host, Object.keys(COMMANDS));
 
 export async function loadCommands(): Promise<void> {
@@ -213,7 +213,7 @@ const asksForJson = (argv: readonly string[]): boolean =>
   argv.find((word) => word === '--json' || word === '--') === '--json';
 
 /** Makes `command` and its subcommands print to the host, and throw instead of exiting the process. */
-function settle(command: Command, host: Host, json: boolean): void {
+function settle(command: Command, host: ProcessHost, json: boolean): void {
   const noteStyle = styleOf(host.stderr, host.env);
   command.exitOverride();
   refuseEmptyValues(command);
@@ -221,15 +221,15 @@ function settle(command: Command, host: Host, json: boolean): void {
     writeOut: (text) => host.stdout.write(text),
     writeErr: (text) => host.stderr.write(text),
     outputError: (text, write) => {
-      const hinted = withForeignHint(command, text);
+      const hinted = withKafkaOptionHint(command, text);
       if (json) throw new CommandError(hinted.replace(/^error: /, '').trimEnd(), EXIT.usage);
-      write(rendered(hinted.replace(/^error: /, `${noteStyle.red('relevo:')} `)));
+      write(sanitizeForTerminal(hinted.replace(/^error: /, `${noteStyle.red('relevo:')} `)));
     },
     getOutHasColors: () => hasColours(host.stdout, host.env),
     getErrHasColors: () => hasColours(host.stderr, host.env),
   });
   // Always style the help text. Commander strips the styles if the output has no colour support.
-  const { bold } = ALWAYS;
+  const { bold } = COLOUR_STYLE;
   command.configureHelp({ styleTitle: bold, styleCommandText: bold, styleOptionTerm: bold });
   command.showHelpAfterError(`(use --help for usage)`);
   for (const below of command.commands) settle(below, host, json);

@@ -1,5 +1,5 @@
 /** Refreshes a progress display from a timer, so that the code doing the work need not read the clock. */
-export class Progress {
+export class ProgressTicker {
   readonly #everyMs: number;
   readonly #show: (elapsedMs: number) => void;
   readonly #startedMs = performance.now();

@@ -1,8 +1,8 @@
 /** Encodes JSON input with registered schemas, for `produce --encode` and `--encode-keys`. */
 import type { Command } from 'commander';
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import type { RecordPart } from '@relevo/schema/framing';
-import { encoderOf, withoutIdHeader, type Encode } from '@relevo/schema/json-records';
+import { encoderOf, withoutIdHeader, type SchemaEncoder } from '@relevo/schema/json-records';
 import { PayloadError } from '@relevo/schema/schema';
 import type { CommandContext } from './context.ts';
 import { CommandError } from './exit-codes.ts';
@@ -24,15 +24,15 @@ export const withEncodeOptions = (command: Command): Command =>
     )
     .option('--key-schema <schema>', 'the same for keys');
 
-export type Encoders = ReadonlyMap<RecordPart, Encode>;
+export type Encoders = ReadonlyMap<RecordPart, SchemaEncoder>;
 
 /** Loads the encoders that the options ask for. It connects to the cluster only if there are any. */
-export async function encodersOf(
+export async function loadEncoders(
   { connect }: CommandContext,
   topic: string,
   options: EncodeOptions,
 ): Promise<Encoders> {
-  const encoders = new Map<RecordPart, Encode>();
+  const encoders = new Map<RecordPart, SchemaEncoder>();
   for (const part of ['key', 'value'] as const) {
     const choice = options[`${part}Schema`];
     if (choice === undefined && options[part === 'key' ? 'encodeKeys' : 'encode'] !== true)
@@ -47,7 +47,7 @@ interface Line extends Partial<Record<RecordPart, Uint8Array | null>> {
   readonly headers: readonly (readonly [string, unknown])[];
 }
 
-export function encoded<Given extends Line>(
+export function encodeLine<Given extends Line>(
   given: Given,
   encoders: Encoders,
   lineNumber: number,
@@ -66,7 +66,7 @@ export function encoded<Given extends Line>(
     } catch (thrown) {
       if (!(thrown instanceof PayloadError)) throw thrown;
       throw new CommandError(
-        `line ${lineNumber}: the ${part} does not fit its schema: ${printable(thrown.message)}`,
+        `line ${lineNumber}: the ${part} does not fit its schema: ${escapeControlCharacters(thrown.message)}`,
       );
     }
   }

@@ -9,7 +9,7 @@
  * characters are escaped; null is written as nothing.
  */
 import { concatBytes, utf8Decode, utf8Encode } from '@relevo/base/bytes';
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import { unescapeBytes } from './escapes.ts';
 import { usageError } from './exit-codes.ts';
 import { recordLine, type ShownHeader, type ShownRecord } from './record-json.ts';
@@ -41,7 +41,9 @@ export function compileFormat(
   { terminal = false }: { readonly terminal?: boolean } = {},
 ): RecordFormat {
   const shown = (field: Field, kept: string): Field =>
-    terminal ? (record) => utf8Encode(printable(utf8Decode(field(record)), kept)) : field;
+    terminal
+      ? (record) => utf8Encode(escapeControlCharacters(utf8Decode(field(record)), kept))
+      : field;
   if (text === 'json') {
     return shown((record) => utf8Encode(`${recordLine(record)}\n`), '\n');
   }

@@ -9,9 +9,9 @@
  */
 import { isUtf8 } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import { RawJson, jsonWithRaw } from '@relevo/http-api/json-text';
-import { recordIn, type JsonRecord } from '@relevo/http-api/record-json';
+import { recordFromJson, type JsonRecord } from '@relevo/http-api/record-json';
 import type { RecordPart } from '@relevo/schema/framing';
 import { CommandError } from './exit-codes.ts';
 
@@ -73,7 +73,7 @@ export function parseRecordJson(
   toEncode: readonly RecordPart[] = [],
 ): JsonRecord | undefined {
   const fail = (why: string): CommandError =>
-    new CommandError(`line ${lineNumber}: ${printable(why)}`);
+    new CommandError(`line ${lineNumber}: ${escapeControlCharacters(why)}`);
   if (!isUtf8(line)) throw fail('not JSON, because it is not UTF-8 text');
   const text = Buffer.from(line.buffer, line.byteOffset, line.byteLength).toString('utf8').trim();
   if (text === '') return undefined;
@@ -93,7 +93,7 @@ export function parseRecordJson(
   try {
     if (typeof parsed === 'object' && parsed !== null)
       keepJson(parsed as Record<string, unknown>, toEncode);
-    return recordIn('the line', parsed, () => text);
+    return recordFromJson('the line', parsed, () => text);
   } catch (thrown) {
     if (thrown instanceof TypeError) throw fail(thrown.message);
     throw thrown;

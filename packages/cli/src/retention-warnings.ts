@@ -4,7 +4,7 @@ import {
   concernsRetention,
   retentionLimit,
   retentionText,
-  shorteningText,
+  retentionReductionText,
 } from '@relevo/domain/retention-settings';
 import type { CommandContext } from './context.ts';
 import { describeEach } from './group/overview.ts';
@@ -31,7 +31,7 @@ interface SettingsChange<Result> {
 }
 
 /** Applies a change of settings, and then warns of each setting that keeps less than before. */
-export async function applyAndWarn<Result>(
+export async function applyWithRetentionWarnings<Result>(
   context: CommandContext,
   change: SettingsChange<Result>,
 ): Promise<Result> {
@@ -41,7 +41,7 @@ export async function applyAndWarn<Result>(
   const before = await read();
   const warningsFor = async (values: Settings): Promise<string[]> => {
     const shortened = before.flatMap(({ name, value }) => {
-      const text = shorteningText({ name, before: value, after: values[name] ?? value });
+      const text = retentionReductionText({ name, before: value, after: values[name] ?? value });
       return text === undefined ? [] : { name, text };
     });
     const texts = shortened.map(({ text }) => text);

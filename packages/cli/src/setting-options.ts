@@ -1,5 +1,5 @@
 /** Parsers of the repeatable options --config and --unset. */
-import { examplesOf, parseSettingValue, unitOfSetting } from '@relevo/base/quantities';
+import { exampleInputsOf, parseSettingValue, unitOfSetting } from '@relevo/base/quantities';
 import { usageError } from './exit-codes.ts';
 
 export type Settings = Readonly<Record<string, string>>;
@@ -17,11 +17,11 @@ export const settingParser =
 function kafkaValue(name: string, value: string): string {
   const parsed = parseSettingValue(name, value);
   if (parsed !== undefined) return parsed;
-  const examples = examplesOf(unitOfSetting(name) ?? 'ms');
+  const examples = exampleInputsOf(unitOfSetting(name) ?? 'ms');
   throw usageError(`--config ${name}=${value}: use a whole number, or ${examples}`);
 }
 
-export const collect = (text: string, earlier: readonly string[]): readonly string[] => [
-  ...earlier,
-  text,
-];
+export const collectOptionValues = (
+  text: string,
+  earlier: readonly string[],
+): readonly string[] => [...earlier, text];

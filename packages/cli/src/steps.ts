@@ -1,9 +1,9 @@
 /** Runs a change that takes several calls, such as the deletion of several topics. The cluster cannot do it atomically. */
 import { RelevoError } from '@relevo/client';
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import { CommandError } from './exit-codes.ts';
 
-export interface Step {
+export interface CheckedStep {
   /** What the step changes, such as `topic orders`. */
   readonly target: string;
   /** Rejects if the step would be refused. It changes nothing. */
@@ -12,11 +12,11 @@ export interface Step {
 }
 
 /** Checks all steps, and then runs them in order. If one still fails, the error says which are done. */
-export async function runSteps(steps: readonly Step[]): Promise<void> {
+export async function checkAndRunSteps(steps: readonly CheckedStep[]): Promise<void> {
   // The cluster's own refusal of the first step also comes before any change.
   for (const { check } of steps.slice(1)) {
     await check?.().catch((error: unknown) => {
-      throw reworded(error, (message) => `${message}; nothing was changed`);
+      throw withErrorMessage(error, (message) => `${message}; nothing was changed`);
     });
   }
   for (const [at, { target, run }] of steps.entries()) {
@@ -25,7 +25,7 @@ export async function runSteps(steps: readonly Step[]): Promise<void> {
       const [done, left] = [steps.slice(0, at), steps.slice(at + 1)].map((some) =>
         some.map((step) => step.target).join(', '),
       );
-      throw reworded(
+      throw withErrorMessage(
         error,
         (message) =>
           `done: ${done}; ${left ? `not tried: ${left}; ` : ''}failed at ${target}: ${message}`,
@@ -35,10 +35,12 @@ export async function runSteps(steps: readonly Step[]): Promise<void> {
 }
 
 /** Returns an expected failure with another message and the same code. Other errors are bugs, and stay as they are. */
-export function reworded(error: unknown, reword: (message: string) => string): unknown {
+export function withErrorMessage(error: unknown, reword: (message: string) => string): unknown {
   if (error instanceof RelevoError)
     return new RelevoError(error.code, reword(error.message), { cause: error });
   if (error instanceof CommandError)
-    return new CommandError(printable(reword(error.message)), error.exitCode, { cause: error });
+    return new CommandError(escapeControlCharacters(reword(error.message)), error.exitCode, {
+      cause: error,
+    });
   return error;
 }

@@ -1,12 +1,12 @@
 /** Colours, where a terminal shows them. Redirected output and JSON have none. */
 import picocolors from 'picocolors';
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 
 export type Style = Readonly<Record<'bold' | 'red' | 'green' | 'yellow', (text: string) => string>>;
 export type Environment = Readonly<Record<string, string | undefined>>;
 
 /** A style that always has colours, for commander, which removes them itself where needed. */
-export const ALWAYS: Style = picocolors.createColors(true);
+export const COLOUR_STYLE: Style = picocolors.createColors(true);
 export const NO_STYLE: Style = picocolors.createColors(false);
 
 /**
@@ -34,11 +34,12 @@ export const styleOf = (stream: { readonly isTTY?: boolean }, env: Environment):
 export const escaped = (text: string, kept = ''): string =>
   text
     .split(SEAL)
-    .map((part) => printable(part, kept))
+    .map((part) => escapeControlCharacters(part, kept))
     .join(SEAL);
 
 /** Makes text safe to print: escapes all control characters except line breaks and the CLI's own colour codes. */
-export const rendered = (text: string): string => escaped(text, '\n').replaceAll(SEAL, '\u001b[');
+export const sanitizeForTerminal = (text: string): string =>
+  escaped(text, '\n').replaceAll(SEAL, '\u001b[');
 
 /** NO_COLOR (no-color.org) turns colours off, FORCE_COLOR (force-color.org) turns them on; 0 and false are off. */
 export function hasColours({ isTTY }: { readonly isTTY?: boolean }, env: Environment): boolean {

@@ -1,7 +1,7 @@
 /** Builds a command for the user to paste, with the connection in use at its end. */
-import { shellWord } from '@relevo/base/shell-words';
+import { quoteForShell } from '@relevo/base/shell-words';
 import type { CommandContext } from './context.ts';
-import { connectionWords } from './printed-commands.ts';
+import { connectionArguments } from './printed-commands.ts';
 
 /**
  * @param words What follows `relevo`, already quoted for the shell.
@@ -13,8 +13,8 @@ export function suggestedCommand(
   ...names: readonly string[]
 ): string {
   const [group, verb, ...others] = words.split(' ');
-  const options = [...others, ...connectionWords(connection)];
-  const quoted = names.map(shellWord);
+  const options = [...others, ...connectionArguments(connection)];
+  const quoted = names.map(quoteForShell);
   const rest = names.some((name) => name.startsWith('-'))
     ? [...options, '--', ...quoted]
     : [...quoted, ...options];

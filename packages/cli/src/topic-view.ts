@@ -1,13 +1,13 @@
 /** Formats the text output of the `relevo topic` commands. */
 import { listText } from '@relevo/base/list-text';
 import type { DescribedPartition, DescribedTopic } from '@relevo/client';
-import { table } from './output.ts';
+import { formatTable } from './output.ts';
 import type { Style } from './style.ts';
 import { bytesText, plural } from './units.ts';
 
 /** Formats a topic for `topic describe`: a table of its settings, and a table of its partitions. */
 export function topicText(topic: DescribedTopic, style: Style): string {
-  const partitions = table(
+  const partitions = formatTable(
     ['partition', 'leader', 'epoch', 'replicas', 'in sync', 'eligible leaders', 'offline', ''],
     topic.partitions.map((described) => [
       described.partition,
@@ -46,7 +46,7 @@ function settingsTable({ config }: DescribedTopic, style: Style): string {
   }));
   const from = (...sources: readonly string[]): typeof settings =>
     settings.filter(({ source }) => sources.includes(source));
-  return table(
+  return formatTable(
     ['setting', 'value', 'source'],
     [...from('topic'), ...from('broker'), ...from('default')].map(({ name, value, source }) => [
       name,
@@ -81,7 +81,7 @@ function whyNoLeader(whole: readonly number[], offline: readonly number[]): stri
 }
 
 /** Old records of a partition that are kept only because a group has not read them. */
-export interface KeptRecords {
+export interface RetainedRecords {
   readonly partition: number;
   readonly bytes: number;
   /** The first offset in the log. */
@@ -91,7 +91,7 @@ export interface KeptRecords {
 }
 
 /** Formats a note on expired records that are kept for lagging groups. `kept` must be sorted largest first. */
-export function keptText(kept: readonly KeptRecords[]): string {
+export function retainedRecordsText(kept: readonly RetainedRecords[]): string {
   const [most] = kept;
   if (most === undefined) return '';
   const bytes = kept.reduce((sum, each) => sum + each.bytes, 0);
@@ -126,5 +126,5 @@ export function offsetsText({ topic, records, partitions }: TopicOffsets, style:
     offsets.records,
   ]);
   const title = `${style.bold(topic)}: ${plural(records, 'record')}`;
-  return `${title}\n${table(['partition', 'earliest', 'latest', 'records'], rows, style)}`;
+  return `${title}\n${formatTable(['partition', 'earliest', 'latest', 'records'], rows, style)}`;
 }

@@ -1,6 +1,6 @@
 /** Transactions and producers as text for people. */
 import type { DescribedProducer, DescribedTransaction, ListedTransaction } from '@relevo/client';
-import { table } from './output.ts';
+import { formatTable } from './output.ts';
 import type { Style } from './style.ts';
 import { durationText } from './units.ts';
 
@@ -17,7 +17,7 @@ export const transactionsTable = (
   nowMs: number,
   style: Style,
 ): string =>
-  table(
+  formatTable(
     ['transactional id', 'state', 'open for', 'producer id', 'epoch', 'coordinator'],
     transactions.map((each) => [
       each.transactionalId,
@@ -49,7 +49,7 @@ export const producersTable = (
   nowMs: number,
   style: Style,
 ): string =>
-  table(
+  formatTable(
     ['partition', 'producer id', 'epoch', 'last sequence', 'last write', 'open transaction'],
     producers.map(({ transaction, ...each }) => [
       `${each.topic}-${each.partition}`,
@@ -64,7 +64,7 @@ export const producersTable = (
     style,
   );
 
-export function hangingText(
+export function hangingTransactionsText(
   hanging: readonly DescribedProducer[],
   nowMs: number,
   style: Style,

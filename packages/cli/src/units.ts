@@ -5,7 +5,7 @@ export { durationText } from '@relevo/base/quantities';
 const grouped = new Intl.NumberFormat('en-US', { maximumFractionDigits: 0 });
 
 /** 1234567 → "1,234,567" */
-export const count = (value: number): string => grouped.format(value);
+export const formatCount = (value: number): string => grouped.format(value);
 
 /** Uses decimal units: 1234567 → "1.2 MB" */
 export function bytesText(value: number): string {
@@ -20,4 +20,4 @@ export function bytesText(value: number): string {
 }
 
 export const plural = (value: number, one: string, many = `${one}s`): string =>
-  `${count(value)} ${value === 1 ? one : many}`;
+  `${formatCount(value)} ${value === 1 ? one : many}`;

@@ -1,5 +1,11 @@
 /** The doctor's facts about a healthy cluster of three brokers, with optional changes. */
-import type { AddressFacts, Connection, Facts, GivenFacts, Sample } from '#compiled/doctor/facts';
+import type {
+  AddressFacts,
+  ConnectionResult,
+  ClusterFacts,
+  BootstrapFacts,
+  ClockSample,
+} from '#compiled/doctor/facts';
 import {
   describeClusterResponse,
   quorumVoter,
@@ -21,13 +27,13 @@ export const addressOf = (id: number): string => `broker-${id}:9093`;
 export interface Change {
   /** Changes to the description of each node. */
   readonly node?: (id: number) => Partial<NodeDescription>;
-  readonly samples?: (id: number) => readonly Partial<Sample>[];
+  readonly samples?: (id: number) => readonly Partial<ClockSample>[];
   readonly look?: (id: number) => Partial<AddressFacts>;
   readonly fenced?: readonly number[];
   readonly partition?: Partial<PartitionMetadata>;
   readonly minInSync?: number;
   readonly cluster?: Parameters<typeof describeClusterResponse>[0];
-  readonly given?: Partial<GivenFacts>;
+  readonly given?: Partial<BootstrapFacts>;
   readonly version?: string;
 }
 
@@ -63,7 +69,7 @@ function lookAt(id: number, change: Change): AddressFacts {
 }
 
 /** Three brokers and one topic with one partition on all of them; healthy except for `change`. */
-export function factsOf(change: Change = {}): Facts {
+export function factsOf(change: Change = {}): ClusterFacts {
   const partition = partitionMetadata({
     partition: 0,
     leader: 1,
@@ -90,7 +96,7 @@ export function factsOf(change: Change = {}): Facts {
     voters: [1, 2, 3].map((id) => voter(id)),
     ...change.cluster,
   });
-  const given: GivenFacts = {
+  const given: BootstrapFacts = {
     address: addressOf(1),
     metadata,
     refusal: undefined,
@@ -109,7 +115,7 @@ export function factsOf(change: Change = {}): Facts {
 export const voter = (id: number, more: Parameters<typeof quorumVoter>[0] = {}): QuorumVoter =>
   quorumVoter({ id, address: addressOf(id), matchIndex: 5000, silentForMs: 20, ...more });
 
-export const unreached = (id: number, connection: Connection): Partial<AddressFacts> => ({
+export const unreached = (id: number, connection: ConnectionResult): Partial<AddressFacts> => ({
   endpoints: [{ ip: `10.0.0.${id}`, connection }],
   service: undefined,
   samples: [],

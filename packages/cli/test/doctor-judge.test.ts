@@ -1,9 +1,9 @@
 /** From facts to findings: a healthy cluster, and the finding for each problem. */
-import type { AddressFacts, Facts, Sample } from '#compiled/doctor/facts';
-import { verdictOf, type Finding } from '#compiled/doctor/findings';
-import { judge } from '#compiled/doctor/judge';
-import { skewOf } from '#compiled/doctor/judge-nodes';
-import { hostAndPort } from '#compiled/doctor/reach';
+import type { AddressFacts, ClusterFacts, ClockSample } from '#compiled/doctor/facts';
+import { overallStatus, type Finding } from '#compiled/doctor/findings';
+import { runChecks } from '#compiled/doctor/judge';
+import { estimateClockSkew } from '#compiled/doctor/judge-nodes';
+import { parseHostPort } from '#compiled/doctor/reach';
 import { describeArchiveResponse, topicArchive } from '@relevo/rpc/gen/client/backups';
 import { nodeDescription, type NodeDescription } from '@relevo/rpc/gen/client/metadata';
 import { mirroredTopicStatus, mirrorStatus } from '@relevo/rpc/gen/client/mirrors';
@@ -18,12 +18,12 @@ import {
   type Change,
 } from './cluster-facts.ts';
 
-const bad = (facts: Facts): readonly Finding[] =>
-  judge(facts).filter(({ status }) => status !== 'ok');
+const bad = (facts: ClusterFacts): readonly Finding[] =>
+  runChecks(facts).filter(({ status }) => status !== 'ok');
 
 test('a healthy cluster has no problems', () => {
   expect(bad(factsOf())).toEqual([]);
-  expect(verdictOf(judge(factsOf()))).toBe('ok');
+  expect(overallStatus(runChecks(factsOf()))).toBe('ok');
 });
 
 test.each([
@@ -650,7 +650,7 @@ test('without a controller majority, partition metadata is outdated and leaders 
     look: (id) => (id === 1 ? {} : unreached(id, { kind: 'refused' })),
   };
   const told = (change: Change): readonly Finding[] =>
-    judge(factsOf(change)).filter(({ check }) => check === 'partitions');
+    runChecks(factsOf(change)).filter(({ check }) => check === 'partitions');
   const [old, ...none] = told(alone);
   expect(none).toEqual([]);
   expect(old?.status).toBe('warn');
@@ -667,7 +667,7 @@ test('without a controller majority, partition metadata is outdated and leaders 
 
 test('only brokers with a missing replica must be started', () => {
   const change = (partition: Change['partition'], minInSync?: number): (string | null)[] =>
-    judge(
+    runChecks(
       factsOf({ fenced: [2, 3], ...(partition && { partition }), ...(minInSync && { minInSync }) }),
     )
       .filter(({ check }) => check === 'partitions')
@@ -702,7 +702,7 @@ test('two brokers that advertise the same address', () => {
       ),
     },
   }));
-  const findings = judge({ ...facts, given }).filter(({ check }) => check === 'advertised');
+  const findings = runChecks({ ...facts, given }).filter(({ check }) => check === 'advertised');
   expect(findings.map(({ status }) => status)).toEqual(['ok', 'fail', 'fail']);
   const found = 'brokers 2 and 3 advertise the same address; broker 2 answers there';
   expect(findings.slice(1).map((finding) => finding.found)).toEqual([found, found]);
@@ -725,7 +725,7 @@ test('an address that is advertised for another listener', () => {
     ...facts.addresses,
     ['localhost:19091', { ...entry, address: 'localhost:19091' }] as const,
   ]);
-  const [finding] = judge({ ...facts, given, addresses }).filter(
+  const [finding] = runChecks({ ...facts, given, addresses }).filter(
     ({ check }) => check === 'advertised-name',
   );
   expect(finding).toMatchObject({
@@ -744,7 +744,7 @@ test('a broker that answers at several addresses is listed with its advertised o
     ...facts.addresses,
     ['name:1', { ...entry, address: 'name:1' }] as const,
   ]);
-  const subjects = judge({ ...facts, addresses })
+  const subjects = runChecks({ ...facts, addresses })
     .filter(({ check }) => check === 'round-trip')
     .map(({ subject }) => subject);
   expect(subjects).toEqual([1, 2, 3].map((id) => `broker ${id} at ${addressOf(id)}`));
@@ -802,20 +802,24 @@ test('a reachable listener is suggested before a changed address', () => {
 });
 
 describe('clocks', () => {
-  const sample = (sentMs: number, roundTripMs: number, clockMs: number): Sample => ({
+  const sample = (sentMs: number, roundTripMs: number, clockMs: number): ClockSample => ({
     sentMs,
     roundTripMs,
     node: nodeDescription({ clockMs }),
   });
 
   test('the sample with the shortest round trip is used', () => {
-    const skew = skewOf([sample(1000, 400, 9999), sample(2000, 20, 2110), sample(3000, 60, 1)]);
+    const skew = estimateClockSkew([
+      sample(1000, 400, 9999),
+      sample(2000, 20, 2110),
+      sample(3000, 60, 1),
+    ]);
     expect(skew).toEqual({ offsetMs: 100, uncertaintyMs: 11 });
-    expect(skewOf([])).toBeUndefined();
+    expect(estimateClockSkew([])).toBeUndefined();
   });
 
   const offBy = (offsets: readonly number[], roundTripMs = 2): readonly Finding[] =>
-    judge(
+    runChecks(
       factsOf({
         samples: (id) => [
           {
@@ -857,11 +861,11 @@ test.each([
   ['localhost:0', undefined],
   ['localhost:65536', undefined],
 ])('%s as host and port', (address, parts) => {
-  expect(hostAndPort(address)).toEqual(parts);
+  expect(parseHostPort(address)).toEqual(parts);
 });
 
 test('a broker with more replicas than tested gets a warning', () => {
-  const withPartitions = (length: number): Facts => {
+  const withPartitions = (length: number): ClusterFacts => {
     const facts = factsOf();
     for (const topic of facts.given[0]?.metadata?.topics.slice(0, 1) ?? [])
       Object.assign(topic, { partitions: Array.from({ length }, () => topic.partitions[0]) });

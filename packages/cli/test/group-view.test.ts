@@ -1,7 +1,12 @@
 /** What `relevo group` prints, and how it reads options. */
 import type { DescribedGroup, DescribedGroupPartition, DescribedMember } from '@relevo/client';
-import { groupText, lagOf, lagsTable, whyText } from '#compiled/group/group-view';
-import { resetPosition, topicPartitions } from '#compiled/group/reset-options';
+import {
+  groupText,
+  groupLagOf,
+  groupLagTable,
+  assignmentReasonsText,
+} from '#compiled/group/group-view';
+import { resetPosition, parseTopicPartitions } from '#compiled/group/reset-options';
 import { NO_STYLE } from '#compiled/style';
 import { expect, test } from 'vitest';
 
@@ -95,7 +100,7 @@ test('describe shows who reads what, and names the record where a partition is s
 });
 
 test('describe --why says in sentences who has each partition and what moved it', () => {
-  const text = whyText(GROUP, NOW_MS, NO_STYLE);
+  const text = assignmentReasonsText(GROUP, NOW_MS, NO_STYLE);
   expect(text).toContain(
     'orders-0: shop-5f0c1c7e has had it since 14:29:00 (1 min 0 s): member billing-2 left',
   );
@@ -105,7 +110,7 @@ test('describe --why says in sentences who has each partition and what moved it'
 });
 
 test('the lag of a group is the sum of what is known', () => {
-  expect(lagOf(GROUP)).toEqual({
+  expect(groupLagOf(GROUP)).toEqual({
     group: 'billing',
     state: 'Stable',
     members: 2,
@@ -136,7 +141,7 @@ test('a bound is shown as one, and a blocking transaction is named', () => {
   expect(text).toContain(
     'blocked by transaction "pay-1", open for 3 min 0 s: orders-0 at offset 120',
   );
-  const lines = lagsTable([lagOf({ ...GROUP, partitions }), lagOf(GROUP)], NO_STYLE);
+  const lines = groupLagTable([groupLagOf({ ...GROUP, partitions }), groupLagOf(GROUP)], NO_STYLE);
   expect(lines).toMatch(
     /up to 140 +at least 2.3 s +blocked by transaction pay-1, no commit yet in 1 partition/,
   );
@@ -159,9 +164,9 @@ test('reset-offsets takes one target', () => {
 });
 
 test('--topic selects a topic or some of its partitions', () => {
-  expect(topicPartitions('orders')).toEqual({ topic: 'orders' });
-  expect(topicPartitions('orders:0,3')).toEqual({ topic: 'orders', partitions: [0, 3] });
-  expect(() => topicPartitions('orders:x')).toThrow('--topic orders:x');
+  expect(parseTopicPartitions('orders')).toEqual({ topic: 'orders' });
+  expect(parseTopicPartitions('orders:0,3')).toEqual({ topic: 'orders', partitions: [0, 3] });
+  expect(() => parseTopicPartitions('orders:x')).toThrow('--topic orders:x');
 });
 
 test('describe says plainly that a group has nothing but offsets', () => {

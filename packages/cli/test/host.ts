@@ -1,6 +1,6 @@
 /** Runs commands within the test process. */
 import { PassThrough, Readable, Writable } from 'node:stream';
-import type { Host } from '#compiled/context';
+import type { ProcessHost } from '#compiled/context';
 import { runProgram } from '#compiled/program';
 
 export interface Outcome {
@@ -44,9 +44,9 @@ export async function relevo(
   const { tty = false } = options;
   const stdout = new Collected(tty);
   const stderr = new Collected(tty);
-  const stdin: Host['stdin'] =
+  const stdin: ProcessHost['stdin'] =
     options.stdin instanceof Readable ? options.stdin : new PassThrough().end(options.stdin ?? '');
-  const host: Host = {
+  const host: ProcessHost = {
     stdin: tty ? Object.assign(stdin, { isTTY: true }) : stdin,
     stdout: options.stdout ?? stdout,
     stderr,

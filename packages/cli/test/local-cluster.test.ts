@@ -10,7 +10,7 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
-import { KAFKA } from '@relevo/node/config/client-protocols';
+import { KAFKA_PROTOCOL } from '@relevo/node/config/client-protocols';
 import { readConfig } from '@relevo/node/config/config-file';
 import { resolveConfig } from '@relevo/node/config/node-config';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
@@ -19,12 +19,12 @@ import {
   markRemoved,
   planLayout,
   refuseDataElsewhere,
-  releaseLayout,
+  removePidFile,
   writeLayout,
   type LayoutOptions,
   type LocalCluster,
 } from '#compiled/local-cluster/layout';
-import { lastErrors } from '#compiled/local-cluster/processes';
+import { lastLoggedErrors } from '#compiled/local-cluster/processes';
 
 let directory = '';
 beforeEach(() => {
@@ -51,7 +51,12 @@ describe('the data directory of relevo start', () => {
   test('has three brokers on the default ports', () => {
     const { brokers } = prepare();
     expect(
-      brokers.map(({ id, protocols, grpc, http }) => [id, protocols.get(KAFKA), grpc, http]),
+      brokers.map(({ id, protocols, grpc, http }) => [
+        id,
+        protocols.get(KAFKA_PROTOCOL),
+        grpc,
+        http,
+      ]),
     ).toEqual([
       [1, '127.0.0.1:9092', '127.0.0.1:9093', '127.0.0.1:9094'],
       [2, '127.0.0.1:9102', '127.0.0.1:9103', '127.0.0.1:9104'],
@@ -101,10 +106,13 @@ describe('the data directory of relevo start', () => {
       writeFileSync(configFile, text.replace(/^listener\.kafka.*\n/m, ''));
     }
     const { brokers } = prepare();
-    expect(brokers.map(({ protocols }) => protocols.get(KAFKA))).toEqual([undefined, undefined]);
+    expect(brokers.map(({ protocols }) => protocols.get(KAFKA_PROTOCOL))).toEqual([
+      undefined,
+      undefined,
+    ]);
     const { configFile } = brokers[0] ?? { configFile: '' };
     writeFileSync(configFile, `${readFileSync(configFile, 'utf8')}listener.kafka: 0.0.0.0:7000\n`);
-    expect(prepare().brokers.map(({ protocols }) => protocols.get(KAFKA))).toEqual([
+    expect(prepare().brokers.map(({ protocols }) => protocols.get(KAFKA_PROTOCOL))).toEqual([
       '0.0.0.0:7000',
       undefined,
     ]);
@@ -180,7 +188,7 @@ describe('the data directory of relevo start', () => {
     writeFileSync(join(data(), 'running.pid'), `${process.ppid}\n`);
     expect(() => prepare({ fresh: true })).toThrow(`is already run by process ${process.ppid}`);
     expect(existsSync(join(data(), 'cluster.json'))).toBe(true);
-    releaseLayout(cluster);
+    removePidFile(cluster);
     expect(prepare()).toEqual(cluster);
   });
 
@@ -264,11 +272,11 @@ describe('the reason why a broker did not start', () => {
 
   test('is its final message', () => {
     const log = `${logged}\nrelevo: the broker cannot start: port 9093 is taken\n`;
-    expect(lastErrors(log)).toBe('\n  relevo: the broker cannot start: port 9093 is taken');
+    expect(lastLoggedErrors(log)).toBe('\n  relevo: the broker cannot start: port 9093 is taken');
   });
 
   test('or else the errors that it logged', () => {
-    expect(lastErrors(logged)).toBe('\n  cannot listen: port 9093 is taken\n  stopping');
+    expect(lastLoggedErrors(logged)).toBe('\n  cannot listen: port 9093 is taken\n  stopping');
   });
 });
 

@@ -1,6 +1,6 @@
 import * as wire from '@relevo/rpc/gen/client/mirrors';
 import { expect, test } from 'vitest';
-import { failoverText, statusText, verdictText } from '#compiled/mirror/mirror-view';
+import { failoverText, mirrorStatusText, mirrorVerdictText } from '#compiled/mirror/mirror-view';
 import { NO_STYLE } from '#compiled/style';
 
 test('a watched status of 1,000 topics fits a screen, and begins with those that have a problem', () => {
@@ -9,7 +9,7 @@ test('a watched status of 1,000 topics fits a screen, and begins with those that
     wire.mirroredTopicStatus({ name: `t${at}`, partitions, problem: at < 900 ? '' : 'diverged' }),
   );
   const status = wire.mirrorStatus({ topics, lag: 30_000, bytesPerSecond: 2e6, timeLeftMs: 4100 });
-  const lines = statusText(status, NO_STYLE, 12).split('\n');
+  const lines = mirrorStatusText(status, NO_STYLE, 12).split('\n');
   expect(lines).toHaveLength(18);
   expect(lines[1]).toContain('25%  last known lag 30,000, 2.0 MB/s, 5 s left');
   expect(lines[4]).toMatch(/^t900 /);
@@ -20,7 +20,9 @@ test('a difference is reported before a lag', () => {
   const partitions = [{ lag: 5 }, { topic: 't', difference: 'offset 7' }].map(
     wire.verifiedPartition,
   );
-  expect(verdictText(partitions, NO_STYLE)).toBe('t-0: offset 7\nDIFFERENT: 1 of 2 partitions');
+  expect(mirrorVerdictText(partitions, NO_STYLE)).toBe(
+    't-0: offset 7\nDIFFERENT: 1 of 2 partitions',
+  );
 });
 
 test('a failover names the offsets in partitions that had no copy', () => {

@@ -1,7 +1,7 @@
 /** What `cluster status` and `doctor` say when a question about moves fails. */
 import { RpcError } from '@relevo/base/ports';
-import { judgeMoves } from '#compiled/doctor/judge-moves';
-import { activityLines, askActivity } from '#compiled/moves/activity';
+import { checkMoves } from '#compiled/doctor/judge-moves';
+import { moveActivityLines, fetchMoveActivity } from '#compiled/moves/activity';
 import { RelevoError } from '@relevo/client';
 import { listMovesResponse } from '@relevo/rpc/gen/client/moves';
 import { expect, test } from 'vitest';
@@ -16,9 +16,9 @@ test.each([
   ['list', new RpcError('UNIMPLEMENTED', 'old broker'), []],
 ])('%s fails with %s', async (call, error, lines) => {
   const fail = () => Promise.reject(error);
-  const activity = await askActivity({ list: call === 'list' ? fail : idle, plan: fail });
-  expect(activityLines(activity)).toEqual(lines);
-  expect(judgeMoves(factsOf({ given: { activity } }))).toMatchObject(
+  const activity = await fetchMoveActivity({ list: call === 'list' ? fail : idle, plan: fail });
+  expect(moveActivityLines(activity)).toEqual(lines);
+  expect(checkMoves(factsOf({ given: { activity } }))).toMatchObject(
     lines.map((found) => ({ status: 'warn', found })),
   );
 });

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { movesText, planText } from '#compiled/moves/moves-view';
+import { movesText, movePlanText } from '#compiled/moves/moves-view';
 import { NO_STYLE } from '#compiled/style';
 import {
   listMovesResponse,
@@ -15,7 +15,7 @@ test('a plan shows moves, bytes and the expected time', () => {
     plannedMove({ ...move, bytes: 2e9 }),
     plannedMove({ ...move, partition: 1, to: [2, 1, 3] }),
   ];
-  expect(planText(movePlan({ moves, bytes: 2e9, expectedMs: 19_200 }), NO_STYLE))
+  expect(movePlanText(movePlan({ moves, bytes: 2e9, expectedMs: 19_200 }), NO_STYLE))
     .toMatchInlineSnapshot(`
     "partition  from   to     reason   to copy
     orders-0   1,2,3  4,2,3  balance  2.0 GB

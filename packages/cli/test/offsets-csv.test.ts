@@ -2,7 +2,7 @@
 import { parse } from 'csv-parse/sync';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { savedText } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/saved-text';
 import { csvLine, parseOffsets } from '#compiled/group/offsets-csv';
 
 const awkward = fc.constantFrom(...Array.from('\'"=+-@,;|# \t\r\n\0\\\uFEFF\u00A0＝a1'));
@@ -18,7 +18,7 @@ const rows = (group: fc.Arbitrary<string>) =>
     { selector: ({ partition }) => partition, maxLength: 4 },
   );
 const id = fc.string({ unit: fc.oneof(awkward, unit), minLength: 1 });
-const imported = (text: string): unknown => parseOffsets(savedText(Buffer.from(text)));
+const imported = (text: string): unknown => parseOffsets(decodeTextFile(Buffer.from(text)));
 
 test('every id survives export and import, and no cell is a formula', () => {
   fc.assert(
@@ -85,5 +85,5 @@ test.each([
 
 test('a name in an unknown encoding is refused', () => {
   const bytes = Buffer.from('a,orders,0,1\ncafé,orders,0,1\n', 'latin1');
-  expect(() => savedText(bytes)).toThrow('line 2 is not UTF-8 text');
+  expect(() => decodeTextFile(bytes)).toThrow('line 2 is not UTF-8 text');
 });

@@ -3,7 +3,7 @@ import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
-import { planLayout, releaseLayout, writeLayout } from '#compiled/local-cluster/layout';
+import { planLayout, removePidFile, writeLayout } from '#compiled/local-cluster/layout';
 import type { LayoutOptions } from '#compiled/local-cluster/layout';
 import { relevo } from './host.ts';
 import { argumentsOf, commandsIn } from './pasting.ts';
@@ -18,7 +18,7 @@ afterEach(() => fs.rmSync(directory, { recursive: true }));
 function layOut(options: Partial<LayoutOptions> = {}): void {
   const cluster = planLayout({ directory, fresh: false, brokers: 1, ...options });
   writeLayout(cluster);
-  releaseLayout(cluster);
+  removePidFile(cluster);
 }
 
 function write(names: readonly string[], root = directory): void {

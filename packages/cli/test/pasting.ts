@@ -1,8 +1,8 @@
 /** Does with a command's output what a user does: finds the commands in it, and gives them to a shell. */
 import { execFileSync } from 'node:child_process';
 import type { Command } from 'commander';
-import type { Host } from '#compiled/context';
-import { wholeProgram } from '#compiled/program';
+import type { ProcessHost } from '#compiled/context';
+import { programWithAllCommands } from '#compiled/program';
 
 const PRINTED = /\brelevo [a-z](?:'[^'\n]*'|\\'|(?!, |\. )[^"`;()\n'])*/g;
 
@@ -21,5 +21,7 @@ export async function allCommands(): Promise<Map<string, { connects: boolean }>>
       ? command.commands.flatMap((one) => below(one, [...path, one.name()]))
       : [[path.join(' '), { connects: command.options.some(({ long }) => long === '--profile') }]];
   const { stdout, stderr } = process;
-  return new Map(below(await wholeProgram({ env: {}, stdout, stderr } as unknown as Host), []));
+  return new Map(
+    below(await programWithAllCommands({ env: {}, stdout, stderr } as unknown as ProcessHost), []),
+  );
 }

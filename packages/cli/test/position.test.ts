@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import type { StartPosition } from '@relevo/client';
-import { topicPartitions } from '#compiled/group/reset-options';
+import { parseTopicPartitions } from '#compiled/group/reset-options';
 import { parsePosition } from '#compiled/position';
 
 const NOW = Date.UTC(2026, 10, 21, 12);
@@ -53,6 +53,6 @@ test.each([
 test.each(['mix:,', 'mix:1,', 'mix:,1', 'mix:1,,2', 'mix:4294967296'])(
   '--topic %s is rejected',
   (text) => {
-    expect(() => topicPartitions(text)).toThrow('use TOPIC or TOPIC:PARTITION');
+    expect(() => parseTopicPartitions(text)).toThrow('use TOPIC or TOPIC:PARTITION');
   },
 );

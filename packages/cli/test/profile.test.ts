@@ -6,7 +6,7 @@ import { Command } from 'commander';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { clusterCommand } from '#compiled/commands/cluster';
 import { consumeCommand } from '#compiled/commands/consume';
-import type { Host } from '#compiled/context';
+import type { ProcessHost } from '#compiled/context';
 import { applyProfile, type Profile } from '#compiled/profiles';
 import { relevo as run, type Outcome } from './host.ts';
 
@@ -98,7 +98,7 @@ test('options of a profile count unless the command line gives them', async () =
 /** The options of `consume` or `cluster status` after the profile was applied. */
 async function optionsOf(line: string, settings: Profile): Promise<object> {
   const [name, ...argv] = line.split(' ');
-  const host = { env: {} } as Host;
+  const host = { env: {} } as ProcessHost;
   const top = name === 'consume' ? consumeCommand(host) : clusterCommand(host);
   // The settings' names begin with the names of the commands above.
   new Command('relevo').addCommand(top);

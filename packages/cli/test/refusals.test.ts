@@ -7,8 +7,8 @@ import { Writable } from 'node:stream';
 import type { Command } from 'commander';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { Relevo } from '@relevo/client';
-import type { Host } from '#compiled/context';
-import { wholeProgram } from '#compiled/program';
+import type { ProcessHost } from '#compiled/context';
+import { programWithAllCommands } from '#compiled/program';
 import { relevo as run, type Outcome } from './host.ts';
 import { PROGRAM, StartedCluster } from './started-cluster.ts';
 
@@ -106,14 +106,14 @@ describe('an empty value', () => {
   });
 
   test('is refused as an argument of every command', async () => {
-    const host = { stdout: process.stdout, stderr: process.stderr, env: {} } as Host;
+    const host = { stdout: process.stdout, stderr: process.stderr, env: {} } as ProcessHost;
     const lines = (command: Command, path: string[]): string[] => [
       ...(command.registeredArguments.length > 0
         ? [[...path, ...command.registeredArguments.map(() => '""')].join(' ')]
         : []),
       ...command.commands.flatMap((below) => lines(below, [...path, below.name()])),
     ];
-    const all = lines(await wholeProgram(host), []);
+    const all = lines(await programWithAllCommands(host), []);
     expect(all.length).toBeGreaterThan(70);
     for (const line of all) await ended(2, line);
   });

@@ -12,10 +12,10 @@ import type { Connections } from './connections.ts';
 import {
   RelevoError,
   abortedError,
-  callError,
+  toRelevoError,
   closedError,
   isRetriable,
-  mayHaveHappened,
+  mayHaveTakenEffect,
 } from './errors.ts';
 import { onAbort, sleepUnlessAborted } from './waiting.ts';
 
@@ -93,7 +93,7 @@ export class AnyBroker {
       return (await this.attempt(method, request, options)).response;
     } catch (thrown) {
       if (!(thrown instanceof CallFailure)) throw thrown;
-      throw callError(options.what, thrown.error, thrown.retriedBlindly);
+      throw toRelevoError(options.what, thrown.error, thrown.retriedBlindly);
     }
   }
 
@@ -141,15 +141,15 @@ export class AnyBroker {
         const isFinal =
           saysUnknown(error, options.doneBefore) && now - startMs >= UNKNOWN_RETRY_TIMEOUT_MS;
         if (isFinal || !isRetriable(error)) throw new CallFailure(error, retriedBlindly);
-        retriedBlindly ||= mayHaveHappened(error);
+        retriedBlindly ||= mayHaveTakenEffect(error);
         if (left >= attemptMs || reason === undefined || !isTimeout(error)) reason = error;
-        if (now + waitMs >= deadline) throw this.#gaveUp(options, reason, retriedBlindly);
+        if (now + waitMs >= deadline) throw this.#finalFailure(options, reason, retriedBlindly);
         await sleepUnlessAborted(timers, waitMs, options.signal);
       }
     }
   }
 
-  #gaveUp(options: AnyBrokerCall, error: unknown, retriedBlindly: boolean): CallFailure {
+  #finalFailure(options: AnyBrokerCall, error: unknown, retriedBlindly: boolean): CallFailure {
     const own = error instanceof RpcError && error.code !== undefined;
     const last = own ? error : timedOut(options, error, retriedBlindly);
     return new CallFailure(last, retriedBlindly);

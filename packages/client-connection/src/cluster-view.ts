@@ -222,7 +222,7 @@ export class ClusterView {
 }
 
 /** Why a partition has no leader: which brokers could lead it, and why they do not. */
-export function whyNoLeader({ isr, elr, offline }: PartitionView): string {
+export function explainNoLeader({ isr, elr, offline }: PartitionView): string {
   const whole = [...isr, ...elr];
   const away = whole.filter((id) => !offline.includes(id));
   if (away.length > 0) return `no leader until broker ${listText(away, 'or')} is back`;

@@ -10,7 +10,7 @@ import { messageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ClientPorts } from './client-ports.ts';
 import type { Connections } from './connections.ts';
-import { checkFunction, oneOf } from './options.ts';
+import { checkFunction, checkedChoice } from './options.ts';
 
 /** Whether the client reaches the cluster. */
 export type ConnectionStatus =
@@ -44,14 +44,14 @@ export class StatusKeeper {
   };
   #status: ConnectionStatus = CONNECTED;
   /** When a broker last answered, on the monotonic clock. */
-  #heardMs: number;
+  #lastResponseMs: number;
   /** The value of `connections.answers` at the last check, to detect new answers. */
-  #answers = 0;
+  #responseCount = 0;
   #timer: TimerHandle | undefined;
 
   constructor(deps: StatusDeps) {
     this.#deps = deps;
-    this.#heardMs = deps.ports.clock.monotonicMs();
+    this.#lastResponseMs = deps.ports.clock.monotonicMs();
     // A produce or fetch response also ends an outage; the metadata stream may reconnect later.
     deps.connections.onLeaderAnswer = (address) => {
       if (this.#status.state === 'disconnected') this.heard(address);
@@ -64,7 +64,7 @@ export class StatusKeeper {
 
   /** Returns a function that removes the listener. */
   on(state: ConnectionStatus['state'], listener: StatusListener): () => void {
-    oneOf('the event', state, ['connected', 'disconnected']);
+    checkedChoice('the event', state, ['connected', 'disconnected']);
     checkFunction('the listener', listener);
     const listeners = this.#listeners[state];
     listeners.add(listener);
@@ -77,17 +77,17 @@ export class StatusKeeper {
     this.#timer?.cancel();
     this.#timer = undefined;
     const forMs = Math.round(this.silentMs());
-    this.#heardMs = clock.monotonicMs();
+    this.#lastResponseMs = clock.monotonicMs();
     if (this.#status.state === 'connected') return;
     logger.info('connected to the cluster again', { broker: address, forMs });
-    this.#change(CONNECTED);
+    this.#setStatus(CONNECTED);
   }
 
   /** Starts the timer for reporting the client as disconnected. Call it when the metadata stream has ended. */
   searching(): void {
     if (this.#status.state === 'disconnected' || this.#timer !== undefined) return;
-    this.#answers = this.#deps.connections.answers;
-    this.#timer = this.#lookIn(SILENCE_MAX_MS - this.silentMs());
+    this.#responseCount = this.#deps.connections.answers;
+    this.#timer = this.#scheduleCheck(SILENCE_MAX_MS - this.silentMs());
   }
 
   /** Marks the client as disconnected. Listeners are notified only if `failure`, a fatal error, is given. */
@@ -96,32 +96,32 @@ export class StatusKeeper {
     this.#timer?.cancel();
     const sinceMs = Math.round(this.#deps.ports.clock.wallMs());
     this.#status = { state: 'disconnected', sinceMs, reason: failure ?? 'the client is closed' };
-    if (failure !== undefined) this.#change(this.#status);
+    if (failure !== undefined) this.#setStatus(this.#status);
     for (const listeners of Object.values(this.#listeners)) listeners.clear();
   }
 
   /** Returns for how long no broker has answered. */
   silentMs(): number {
-    return this.#deps.ports.clock.monotonicMs() - this.#heardMs;
+    return this.#deps.ports.clock.monotonicMs() - this.#lastResponseMs;
   }
 
-  #lookIn(ms: number): TimerHandle {
+  #scheduleCheck(ms: number): TimerHandle {
     return this.#deps.ports.timers.after(Math.max(0, ms), () => {
       this.#timer = undefined;
-      this.#look();
+      this.#checkStatus();
     });
   }
 
-  #look(): void {
+  #checkStatus(): void {
     const { ports, connections, reason } = this.#deps;
     // Any response since the last check shows that the cluster is reachable, even without metadata.
-    if (connections.answers !== this.#answers) {
-      this.#answers = connections.answers;
-      this.#heardMs = ports.clock.monotonicMs();
+    if (connections.answers !== this.#responseCount) {
+      this.#responseCount = connections.answers;
+      this.#lastResponseMs = ports.clock.monotonicMs();
     }
     const silentMs = this.silentMs();
     if (silentMs < SILENCE_MAX_MS) {
-      this.#timer = this.#lookIn(SILENCE_MAX_MS - silentMs);
+      this.#timer = this.#scheduleCheck(SILENCE_MAX_MS - silentMs);
       return;
     }
     const why = reason();
@@ -130,10 +130,10 @@ export class StatusKeeper {
       why,
     });
     const sinceMs = Math.round(ports.clock.wallMs() - silentMs);
-    this.#change({ state: 'disconnected', sinceMs, reason: why });
+    this.#setStatus({ state: 'disconnected', sinceMs, reason: why });
   }
 
-  #change(status: ConnectionStatus): void {
+  #setStatus(status: ConnectionStatus): void {
     this.#status = status;
     for (const listener of [...this.#listeners[status.state]]) {
       try {

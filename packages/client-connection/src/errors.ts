@@ -104,7 +104,7 @@ export function callbackError(name: string, cause: unknown): RelevoError {
 }
 
 /** Converts any error, such as a gRPC failure, to a RelevoError. `what` names the operation in the message. */
-export function callError(what: string, error: unknown, outcomeUnknown = false): RelevoError {
+export function toRelevoError(what: string, error: unknown, outcomeUnknown = false): RelevoError {
   if (error instanceof RelevoError) return error;
   if (!(error instanceof RpcError)) {
     return new RelevoError('UNKNOWN_SERVER_ERROR', `${what}: ${messageOf(error)}`, {
@@ -134,11 +134,11 @@ export function isRetriable(error: unknown): boolean {
 }
 
 /** Whether a call failed to authenticate, in which case the broker has not processed any of its messages. */
-export const isLoginRefusal = (error: RpcError | undefined): boolean =>
+export const isAuthenticationFailure = (error: RpcError | undefined): boolean =>
   error?.status === 'UNAUTHENTICATED' || error?.code === 'ILLEGAL_SASL_STATE';
 
 /** Whether a failed request may have taken effect anyway, as after a timeout or a broken connection. */
-export const mayHaveHappened = (error: unknown): boolean =>
+export const mayHaveTakenEffect = (error: unknown): boolean =>
   !(error instanceof RpcError) || error.code === undefined || error.code === 'REQUEST_TIMED_OUT';
 
 export const closedError = (what: string, outcomeUnknown = false): RelevoError =>

@@ -148,7 +148,7 @@ const HINTS: Readonly<Record<string, Hints>> = {
 };
 
 /** Returns the hint for the unknown option `name`. `what` is the kind of options, for example "producer". */
-export function foreignNameHint(what: string, name: string): string | undefined {
+export function unknownOptionHint(what: string, name: string): string | undefined {
   const hints = HINTS[what] ?? {};
   return Object.hasOwn(hints, name) ? hints[name] : undefined;
 }

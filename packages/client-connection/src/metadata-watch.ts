@@ -19,7 +19,7 @@ interface WatchEvents {
   onEnd(reason: string, error?: RpcError): void;
 }
 
-export class Watch {
+export class MetadataWatch {
   readonly address: string;
   /** The version of the latest metadata received from this broker. */
   version = 0;

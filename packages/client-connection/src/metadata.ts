@@ -11,11 +11,11 @@
  * wins. So a broker that hangs costs a second, and a slow link still has all of `connectTimeoutMs`.
  *
  * The watched broker may be cut off from the controllers. So after errors the client calls `refresh`, which
- * asks another broker. It also switches if `WatchCheck` finds that others have newer metadata.
+ * asks another broker. It also switches if `StaleWatchCheck` finds that others have newer metadata.
  */
 import { errorCodeOf, messageOf } from '@relevo/base/errors';
 import { nodeName } from '@relevo/base/ids';
-import { nearest } from '@relevo/base/nearest';
+import { closestSpelling } from '@relevo/base/nearest';
 import type { TimerHandle } from '@relevo/base/ports';
 import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { MetadataService, getNodeRequest } from '@relevo/rpc/gen/client/metadata';
@@ -32,15 +32,15 @@ import {
   RelevoError,
   abortedError,
   brokerError,
-  callError,
+  toRelevoError,
   closedError,
-  isLoginRefusal,
+  isAuthenticationFailure,
 } from './errors.ts';
-import { Watch } from './metadata-watch.ts';
+import { MetadataWatch } from './metadata-watch.ts';
 import { RollbackCheck } from './rollback-check.ts';
-import { bounded, deferred, onAbort, sleepUnlessAborted } from './waiting.ts';
+import { withTimeoutAndSignal, deferred, onAbort, sleepUnlessAborted } from './waiting.ts';
 import type { Deferred } from './waiting.ts';
-import { WatchCheck } from './watch-check.ts';
+import { StaleWatchCheck } from './watch-check.ts';
 import type { Doubt } from './watch-check.ts';
 
 /** The minimum time between two metadata refreshes. After a slow refresh, the client waits longer. */
@@ -72,7 +72,7 @@ export interface FirstContact {
 }
 
 /** Throws if the metadata response has TOPIC_AUTHORIZATION_FAILED for the topic. */
-export function checkDescribed(told: TopicMetadata | undefined): void {
+export function checkTopicAuthorized(told: TopicMetadata | undefined): void {
   if (told === undefined || errorCodeOf(told.error) !== 'TOPIC_AUTHORIZATION_FAILED') return;
   throw brokerError(`looking up topic "${told.name}"`, told.error, '');
 }
@@ -82,7 +82,7 @@ export class Metadata {
   readonly view: ClusterView = new ClusterView();
   readonly anyBroker: AnyBroker;
   readonly #rollbackCheck: RollbackCheck;
-  readonly #watchCheck: WatchCheck;
+  readonly #watchCheck: StaleWatchCheck;
   /** The fatal error that has stopped the client, if any. */
   #failure: RelevoError | undefined;
   readonly #failureListeners = new Set<(error: RelevoError) => void>();
@@ -93,7 +93,7 @@ export class Metadata {
   /** For each broker address, why the last metadata stream to it ended. */
   readonly #failures = new Map<string, string>();
   /** The unexpected cluster id that each address has answered with. Cleared when our own cluster answers. */
-  readonly #otherClusters = new Map<string, string>();
+  readonly #foreignClusterIds = new Map<string, string>();
   readonly #ready: Deferred<void> = deferred();
   #isReady = false;
   /** Whether to fail when every address refuses the first connection. */
@@ -104,13 +104,13 @@ export class Metadata {
   readonly #portsInCheck = new Set<string>();
   /** The error from each bootstrap address during the initial `connect`. Timeouts are not recorded. */
   readonly #firstErrors = new Map<string, string>();
-  #watch: Watch | undefined;
+  #watch: MetadataWatch | undefined;
   /** Metadata streams, by address, that have not answered yet. They stay open while other brokers are tried. */
-  readonly #late = new Map<string, Watch>();
+  readonly #unansweredWatches = new Map<string, MetadataWatch>();
   #retryTimer: TimerHandle | undefined;
   #failedInARow = 0;
   /** The sequence number of the last attempt at each address, to find the least recently tried one. */
-  readonly #tried = new Map<string, number>();
+  readonly #lastAttempts = new Map<string, number>();
   #tries = 0;
   #nextRefreshMs = -Infinity;
   #refreshing = false;
@@ -129,7 +129,7 @@ export class Metadata {
       anyBroker,
       onRollback: (error) => this.#fail(error),
     });
-    this.#watchCheck = new WatchCheck({ ports, view, anyBroker, watch: () => this.#watch });
+    this.#watchCheck = new StaleWatchCheck({ ports, view, anyBroker, watch: () => this.#watch });
     this.#ready.promise.catch(() => undefined);
     this.contact = new StatusKeeper({ ports, connections, reason: () => this.#reasons() });
   }
@@ -141,7 +141,7 @@ export class Metadata {
     this.#watchNext();
     const { timers } = this.#ports;
     const onTimeout = (): RelevoError => this.#unreachable(timeoutMs);
-    return bounded(this.#ready, { timers, timeoutMs, onTimeout, signal });
+    return withTimeoutAndSignal(this.#ready, { timers, timeoutMs, onTimeout, signal });
   }
 
   close(): void {
@@ -152,7 +152,7 @@ export class Metadata {
     this.#watchCheck.close();
     this.#retryTimer?.cancel();
     this.#watch?.cancel();
-    for (const watch of this.#late.values()) watch.cancel();
+    for (const watch of this.#unansweredWatches.values()) watch.cancel();
     this.#listeners.clear();
   }
 
@@ -269,7 +269,7 @@ export class Metadata {
       // A broker that cannot reach the controller answers LEADER_NOT_AVAILABLE. The topic may exist
       // in that case, so keep asking.
       const told = metadata.topics.find((topic) => topic.name === name);
-      checkDescribed(told);
+      checkTopicAuthorized(told);
       const isSure = told === undefined || errorCodeOf(told.error) !== 'LEADER_NOT_AVAILABLE';
       const nowMs = clock.monotonicMs();
       if (isSure && nowMs >= giveUpMs) throw this.unknownTopic(name);
@@ -335,7 +335,7 @@ export class Metadata {
   }
 
   unknownTopic(name: string): RelevoError {
-    const near = nearest(
+    const near = closestSpelling(
       name,
       this.view.topics().map((topic) => topic.name),
     );
@@ -349,7 +349,7 @@ export class Metadata {
   #nodeAt(address: string): string | undefined {
     const [broker, another] = this.view.brokers().filter((one) => one.address === address);
     // Expect no particular broker if several share this address, as they do behind a proxy.
-    if (another !== undefined || (broker === undefined && !this.#otherClusters.has(address)))
+    if (another !== undefined || (broker === undefined && !this.#foreignClusterIds.has(address)))
       return undefined;
     return nodeName(this.view.clusterId, broker?.id);
   }
@@ -365,31 +365,31 @@ export class Metadata {
   /** Picks the least recently tried broker address, or a random one among those never tried. */
   #nextAddress(): string {
     const candidates = this.#candidates();
-    const triedAt = (address: string): number => this.#tried.get(address) ?? 0;
+    const triedAt = (address: string): number => this.#lastAttempts.get(address) ?? 0;
     const oldest = Math.min(...candidates.map(triedAt));
     const choice = candidates.filter((address) => triedAt(address) === oldest);
     const address = choice[Math.floor(this.#ports.random.float() * choice.length)];
     if (address === undefined) throw new RelevoError('NO_BROKER', 'no broker address is known');
-    this.#tried.set(address, ++this.#tries);
+    this.#lastAttempts.set(address, ++this.#tries);
     return address;
   }
 
   #watchNext(): void {
     if (this.#closed) return;
     const address = this.#nextAddress();
-    this.#watch = this.#late.get(address) ?? this.#open(address);
-    this.#late.delete(address);
+    this.#watch = this.#unansweredWatches.get(address) ?? this.#open(address);
+    this.#unansweredWatches.delete(address);
     this.#watch.expectMessage();
   }
 
-  #open(address: string): Watch {
-    const watch: Watch = new Watch(this.#ports, this.#connections, address, {
+  #open(address: string): MetadataWatch {
+    const watch: MetadataWatch = new MetadataWatch(this.#ports, this.#connections, address, {
       onUpdate: (update) => {
-        if (this.#late.size > 0) this.#keepOnly(watch);
+        if (this.#unansweredWatches.size > 0) this.#cancelOtherWatches(watch);
         this.#onUpdate(address, update);
       },
       onLate: (reason) => {
-        this.#late.set(address, watch);
+        this.#unansweredWatches.set(address, watch);
         // Prefer this address's previous error, if any: it is more specific than a timeout.
         this.#onWatchEnd(address, this.#failures.get(address) ?? reason);
       },
@@ -398,10 +398,11 @@ export class Metadata {
         // A broker that has lost its controller sends its watchers away, which is still an answer.
         if (watch.version > 0 && error?.code === 'LEADER_NOT_AVAILABLE')
           this.contact.heard(address);
-        if (this.#late.delete(address)) this.#failures.set(address, reason);
+        if (this.#unansweredWatches.delete(address)) this.#failures.set(address, reason);
         else if (watch === this.#watch) this.#onWatchEnd(address, reason);
         if (this.#isReady || error === undefined || error.status === 'CANCELLED') return;
-        if (isLoginRefusal(error)) this.#ready.reject(callError(`logging in at ${address}`, error));
+        if (isAuthenticationFailure(error))
+          this.#ready.reject(toRelevoError(`logging in at ${address}`, error));
         this.#firstErrors.set(address, reason);
         if (error.status === 'UNAVAILABLE' && !NOT_CONNECTED.test(reason)) this.#checkPort(address);
         const isAll = this.#firstErrors.size === this.#candidates().length;
@@ -412,9 +413,9 @@ export class Metadata {
   }
 
   /** Keeps this metadata stream, the first to get a response, and cancels those to other brokers. */
-  #keepOnly(watch: Watch): void {
-    const all = [this.#watch, ...this.#late.values()];
-    this.#late.clear();
+  #cancelOtherWatches(watch: MetadataWatch): void {
+    const all = [this.#watch, ...this.#unansweredWatches.values()];
+    this.#unansweredWatches.clear();
     this.#watch = watch;
     this.#retryTimer?.cancel();
     for (const other of all) if (other !== watch) other?.cancel();
@@ -423,7 +424,7 @@ export class Metadata {
   #onUpdate(address: string, update: MetadataUpdate): void {
     const known = this.view.clusterId;
     if (known !== '' && update.clusterId !== '' && update.clusterId !== known) {
-      this.#otherClusters.set(address, update.clusterId);
+      this.#foreignClusterIds.set(address, update.clusterId);
       if (!update.full || !this.#isReplacedBy(update.clusterId)) {
         const reason = `it belongs to another cluster (${update.clusterId}, not ${known})`;
         this.#ports.logger.error('this broker belongs to another cluster', { address, reason });
@@ -437,7 +438,7 @@ export class Metadata {
     }
     if (update.clusterId !== '') this.#connections.clusterId = update.clusterId;
     this.#connections.seenStarts.note(update.brokers);
-    this.#otherClusters.clear();
+    this.#foreignClusterIds.clear();
     this.#failedInARow = 0;
     this.#failures.clear();
     this.#wrongPorts.clear();
@@ -454,7 +455,7 @@ export class Metadata {
   #isReplacedBy(clusterId: string): boolean {
     const brokers = this.view.brokers();
     const isReplaced = ({ address }: KnownBroker): boolean =>
-      this.#otherClusters.get(address) === clusterId;
+      this.#foreignClusterIds.get(address) === clusterId;
     return brokers.some(isReplaced) && brokers.every((each) => each.fenced || isReplaced(each));
   }
 

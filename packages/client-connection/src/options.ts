@@ -3,20 +3,25 @@
  * can catch the error. Each check throws INVALID_ARGUMENT with the name, the value and what is allowed.
  */
 import { inspect } from 'node:util';
-import { nearest } from '@relevo/base/nearest';
+import { closestSpelling } from '@relevo/base/nearest';
 import { RelevoError } from './errors.ts';
-import { foreignNameHint } from './foreign-names.ts';
+import { unknownOptionHint } from './foreign-names.ts';
 
 /** The upper limit of most timeouts. */
 export const DAY_MS = 86_400_000;
 
 /** An object with every key of `Options`, for checking option names at run time. The compiler keeps it complete. */
-export type NamesOf<Options> = Readonly<Record<keyof Options, true>>;
+export type OptionNames<Options> = Readonly<Record<keyof Options, true>>;
 
 const SHOWN_CHARACTERS_MAX = 80;
 
 /** Builds the INVALID_ARGUMENT error "`name` must be `right`, not `value`". */
-export const invalid = (name: string, right: string, value: unknown, hint = ''): RelevoError => {
+export const invalidArgument = (
+  name: string,
+  right: string,
+  value: unknown,
+  hint = '',
+): RelevoError => {
   const shown = inspect(value, { depth: 0, breakLength: Infinity });
   const cut =
     shown.length > SHOWN_CHARACTERS_MAX ? `${shown.slice(0, SHOWN_CHARACTERS_MAX)}…` : shown;
@@ -24,46 +29,46 @@ export const invalid = (name: string, right: string, value: unknown, hint = ''):
 };
 
 /** Rejects unknown option names. `what`: whose options they are, for example "producer". */
-export function checkNames(
+export function checkOptionNames(
   what: string,
   options: object,
   names: Readonly<Record<string, true>>,
   ignored: readonly string[] = [],
 ): void {
   if (typeof options !== 'object' || options === null || Array.isArray(options)) {
-    throw invalid(`the options of a ${what}`, 'an object', options);
+    throw invalidArgument(`the options of a ${what}`, 'an object', options);
   }
   const known = Object.keys(names);
   for (const name of Object.keys(options)) {
     if (Object.hasOwn(names, name) || ignored.includes(name)) continue;
-    throw unknownName(`a ${what} has no option`, name, known, foreignNameHint(what, name));
+    throw unknownOptionError(`a ${what} has no option`, name, known, unknownOptionHint(what, name));
   }
 }
 
 /** Builds the error for an unknown option or field. `has` starts the message, as in "a record has no field". */
-export function unknownName(
+export function unknownOptionError(
   has: string,
   name: string,
   known: readonly string[],
   hint?: string,
 ): RelevoError {
-  const near = hint === undefined ? nearest(name, known) : undefined;
+  const near = hint === undefined ? closestSpelling(name, known) : undefined;
   const meant = near === undefined ? hint : `did you mean "${near}"?`;
   const message = `${has} "${name}"${meant === undefined ? '' : `: ${meant}`}`;
   return new RelevoError('INVALID_ARGUMENT', `${message} (valid names: ${known.join(', ')})`);
 }
 
-export function within(name: string, value: number, min: number, max: number): number {
+export function checkedNumber(name: string, value: number, min: number, max: number): number {
   if (typeof value === 'number' && value >= min && value <= max) return value;
-  throw invalid(name, `a number from ${min} to ${max}`, value);
+  throw invalidArgument(name, `a number from ${min} to ${max}`, value);
 }
 
-export function wholeWithin(name: string, value: number, min: number, max: number): number {
+export function checkedInteger(name: string, value: number, min: number, max: number): number {
   if (Number.isInteger(value) && value >= min && value <= max) return value;
-  throw invalid(name, `a whole number from ${min} to ${max}`, value);
+  throw invalidArgument(name, `a whole number from ${min} to ${max}`, value);
 }
 
-export function oneOf<Value extends string>(
+export function checkedChoice<Value extends string>(
   name: string,
   value: Value,
   allowed: readonly Value[],
@@ -71,24 +76,24 @@ export function oneOf<Value extends string>(
   if (allowed.includes(value)) return value;
   const quoted = allowed.map((each) => `"${each}"`);
   const right = `${quoted.slice(0, -1).join(', ')} or ${quoted.at(-1)}`;
-  const near = typeof value === 'string' ? nearest(value, allowed) : undefined;
-  throw invalid(name, right, value, near === undefined ? '' : `: did you mean "${near}"?`);
+  const near = typeof value === 'string' ? closestSpelling(value, allowed) : undefined;
+  throw invalidArgument(name, right, value, near === undefined ? '' : `: did you mean "${near}"?`);
 }
 
-export function flag(name: string, value: boolean): boolean {
+export function checkedBoolean(name: string, value: boolean): boolean {
   if (typeof value === 'boolean') return value;
-  throw invalid(name, 'true or false', value);
+  throw invalidArgument(name, 'true or false', value);
 }
 
 /** Returns `value` if it is a non-empty string, and throws INVALID_ARGUMENT otherwise. */
-export function text(name: string, value: string): string {
+export function checkedString(name: string, value: string): string {
   if (typeof value === 'string' && value !== '') return value;
-  throw invalid(name, 'a non-empty string', value);
+  throw invalidArgument(name, 'a non-empty string', value);
 }
 
-export function list<Item>(name: string, value: readonly Item[]): readonly Item[] {
+export function checkedArray<Item>(name: string, value: readonly Item[]): readonly Item[] {
   if (Array.isArray(value)) return value;
-  throw invalid(name, 'an array', value);
+  throw invalidArgument(name, 'an array', value);
 }
 
 /** Throws INVALID_ARGUMENT unless the value is undefined, or an object with these methods. */
@@ -102,12 +107,12 @@ export function checkMethods<Value extends object>(
   if (isObject && methods.every((method) => typeof value[method] === 'function')) return;
   // A likely mistake is to pass `serializers.json` instead of `serializers.json()`.
   const hint = typeof value === 'function' ? ': did you forget to call it?' : '';
-  throw invalid(name, `an object with ${methods.join(', ')}`, value, hint);
+  throw invalidArgument(name, `an object with ${methods.join(', ')}`, value, hint);
 }
 
 export function checkFunction(name: string, value: unknown): void {
   if (value === undefined || typeof value === 'function') return;
-  throw invalid(name, 'a function', value);
+  throw invalidArgument(name, 'a function', value);
 }
 
 /** Reads the serializers from `serializers`, or from the short options `key` and `value`. Each must have `method`. */
@@ -120,7 +125,7 @@ export function serializersOf<Key extends object, Value extends object>(
   method: keyof Key & keyof Value & string,
 ): { readonly key: Key | undefined; readonly value: Value | undefined } {
   const { serializers = {} } = options;
-  checkNames('set of serializers', serializers, { key: true, value: true });
+  checkOptionNames('set of serializers', serializers, { key: true, value: true });
   for (const name of ['key', 'value'] as const) {
     if (options[name] === undefined || serializers[name] === undefined) continue;
     throw new RelevoError('INVALID_ARGUMENT', `use either ${name} or serializers.${name}`);
@@ -133,6 +138,6 @@ export function serializersOf<Key extends object, Value extends object>(
 
 /** Validates and returns the `highWaterMark` option of a Node.js stream, in records. Default: 64. */
 export function highWaterMarkOf(options: { readonly highWaterMark?: number }): number {
-  checkNames('stream', options, { highWaterMark: true });
-  return wholeWithin('highWaterMark', options.highWaterMark ?? 64, 0, 2 ** 31 - 1);
+  checkOptionNames('stream', options, { highWaterMark: true });
+  return checkedInteger('highWaterMark', options.highWaterMark ?? 64, 0, 2 ** 31 - 1);
 }

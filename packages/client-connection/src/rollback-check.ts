@@ -30,7 +30,7 @@ interface RollbackCheckDeps {
 export class RollbackCheck {
   readonly #deps: RollbackCheckDeps;
   /** The partitions for which the metadata stream reports an older leader epoch than the client has seen. */
-  readonly #ahead = new Map<string, PartitionView & { readonly topic: string }>();
+  readonly #regressedPartitions = new Map<string, PartitionView & { readonly topic: string }>();
   #dueMs = 0;
 
   constructor(deps: RollbackCheckDeps) {
@@ -41,13 +41,14 @@ export class RollbackCheck {
   onUpdate({ full, topics }: MetadataUpdate): void {
     const { ports, view } = this.#deps;
     const nowMs = ports.clock.monotonicMs();
-    if (this.#ahead.size === 0) this.#dueMs = nowMs + LAG_MAX_MS;
-    if (full) this.#ahead.clear();
+    if (this.#regressedPartitions.size === 0) this.#dueMs = nowMs + LAG_MAX_MS;
+    if (full) this.#regressedPartitions.clear();
     for (const { name: topic, topicId, partitions } of topics)
       for (const { partition, leaderEpoch } of partitions) {
         const [name, known] = [partitionName(topic, partition), view.partition(topicId, partition)];
-        if (known && known.leaderEpoch > leaderEpoch) this.#ahead.set(name, { ...known, topic });
-        else this.#ahead.delete(name);
+        if (known && known.leaderEpoch > leaderEpoch)
+          this.#regressedPartitions.set(name, { ...known, topic });
+        else this.#regressedPartitions.delete(name);
       }
     if (nowMs >= this.#dueMs) void this.#check();
   }
@@ -68,7 +69,9 @@ export class RollbackCheck {
 
   async #check(): Promise<void> {
     const { ports, view, anyBroker } = this.#deps;
-    const known = [...this.#ahead.values()].find(({ topicId }) => view.topicById(topicId));
+    const known = [...this.#regressedPartitions.values()].find(({ topicId }) =>
+      view.topicById(topicId),
+    );
     if (known === undefined) return;
     const name = partitionName(known.topic, known.partition);
     this.#dueMs = Infinity;
@@ -81,7 +84,7 @@ export class RollbackCheck {
       );
       const { topicId, partitions = [] } = topics[0]?.topic ?? {};
       const epoch = partitions.find((one) => one.partition === known.partition)?.leaderEpoch;
-      this.#ahead.delete(name);
+      this.#regressedPartitions.delete(name);
       if (topicId !== known.topicId || epoch === undefined || epoch >= known.leaderEpoch) return;
       this.#stop(`${name} is back from leader epoch ${known.leaderEpoch} to ${epoch}`);
     } catch (error) {

@@ -3,7 +3,7 @@
  * incarnation id whenever it boots, and the client sends the latest ids that it knows with every
  * call. A broker that has no record of the id has lost data, and rejects the call.
  */
-import { incarnationAmong, laterStart, startOf } from '@relevo/base/incarnation';
+import { incarnationAmong, laterBrokerRunId, brokerRunId } from '@relevo/base/incarnation';
 import type { BrokerMetadata } from '@relevo/rpc/gen/client/metadata';
 
 /** The most brokers listed in the header `relevo-seen-starts`. Each takes 50 bytes, and proxies limit headers. */
@@ -24,7 +24,7 @@ export class SeenStarts {
     this.#brokers = brokers
       .map((broker) => ({
         ...broker,
-        start: laterStart(seen.get(broker.id) ?? '', broker.start ?? ''),
+        start: laterBrokerRunId(seen.get(broker.id) ?? '', broker.start ?? ''),
       }))
       .filter(({ start }) => start !== '');
   }
@@ -34,7 +34,10 @@ export class SeenStarts {
     this.note(
       this.#brokers.map((broker) => {
         const [directoryId = ''] = broker.start.split('/');
-        return { ...broker, start: startOf(directoryId, incarnationAmong(starts, directoryId)) };
+        return {
+          ...broker,
+          start: brokerRunId(directoryId, incarnationAmong(starts, directoryId)),
+        };
       }),
     );
   }

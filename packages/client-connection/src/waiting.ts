@@ -87,7 +87,10 @@ export interface WaitOptions {
 }
 
 /** Rejects `wait` on timeout or when the signal is aborted. */
-export function bounded<Value>(wait: Deferred<Value>, options: WaitOptions): Promise<Value> {
+export function withTimeoutAndSignal<Value>(
+  wait: Deferred<Value>,
+  options: WaitOptions,
+): Promise<Value> {
   const { timers, timeoutMs, onTimeout, signal } = options;
   const abort = (): void => wait.reject(abortedError('the wait', { cause: signal?.reason }));
   if (signal?.aborted === true) abort();
@@ -150,7 +153,7 @@ const FAILING_MS_MAX = 60_000;
  * message of the TIMED_OUT error. Retriable errors are tolerated for a while, to outlast an
  * election.
  */
-export async function poll(
+export async function pollUntilDone(
   { clock, timers, random }: Pick<Ports, 'clock' | 'timers' | 'random'>,
   { timeoutMs = Infinity, signal }: PollLimits,
   look: (within: PollLimits) => Promise<string | undefined>,

@@ -16,7 +16,7 @@ import type { ClusterMetadata, MetadataUpdate } from '@relevo/rpc/gen/client/met
 import type { AnyBroker } from './any-broker.ts';
 import type { ClientPorts } from './client-ports.ts';
 import type { ClusterView } from './cluster-view.ts';
-import type { Watch } from './metadata-watch.ts';
+import type { MetadataWatch } from './metadata-watch.ts';
 
 /** The waits before another broker is asked. */
 const QUESTIONS: RetryPolicy = { initialMs: 500, maxMs: 8_000 };
@@ -34,10 +34,10 @@ interface WatchCheckDeps {
   readonly ports: ClientPorts;
   readonly view: ClusterView;
   readonly anyBroker: AnyBroker;
-  readonly watch: () => Watch | undefined;
+  readonly watch: () => MetadataWatch | undefined;
 }
 
-export class WatchCheck {
+export class StaleWatchCheck {
   doubt: Doubt | undefined;
   readonly #deps: WatchCheckDeps;
   #questions = 0;
@@ -67,7 +67,7 @@ export class WatchCheck {
     if (this.#isClosed || this.#question !== undefined) return;
     const { timers, random } = this.#deps.ports;
     const waitMs = backoffMs(QUESTIONS, this.#questions++, random);
-    this.#question = timers.after(waitMs, () => void this.#ask());
+    this.#question = timers.after(waitMs, () => void this.#askOtherBroker());
   }
 
   /** Ends the watch if it is still worse than this answer of another broker after `LAG_MAX_MS`. */
@@ -92,7 +92,7 @@ export class WatchCheck {
     this.#verdict?.cancel();
   }
 
-  async #ask(): Promise<void> {
+  async #askOtherBroker(): Promise<void> {
     const { ports, view, anyBroker, watch } = this.#deps;
     // The answer for one topic is small, and has the version of all metadata.
     const request = {

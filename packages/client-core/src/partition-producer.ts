@@ -42,13 +42,13 @@ export interface ProducerIdentity {
 }
 
 /** The producer fields of a batch. */
-export interface BatchNumbers extends ProducerIdentity {
+export interface BatchProducerFields extends ProducerIdentity {
   readonly baseSequence: number;
   readonly isTransactional?: true;
 }
 
 /** The fields of a `ProduceResponse` that decide whether a batch is retried. */
-export interface LeaderAnswer {
+export interface ProduceResult {
   readonly error: number;
   readonly notWritten: boolean;
   readonly recordErrors?: readonly RecordError[];
@@ -87,21 +87,21 @@ export interface PartitionProducerOptions<Batch> {
 }
 
 /** A batch that is not settled yet. Its state is changed by `PartitionProducer` only. */
-export interface Pending<Batch, Answer> {
+export interface UnsettledBatch<Batch, Answer> {
   readonly batch: Batch;
   attempts: number;
   /** The batch may be in the log: it was sent, and no answer has told whether it was written. */
   isInDoubt: boolean;
   /** The producer id, epoch and base sequence of the batch; undefined until it is sent. */
-  numbers: BatchNumbers | undefined;
+  numbers: BatchProducerFields | undefined;
   /** The attempt in flight. */
-  attempt: Attempt<Batch, Answer> | undefined;
+  attempt: ProduceAttempt<Batch, Answer> | undefined;
 }
 
-export interface Attempt<Batch, Answer> {
-  readonly pending: Pending<Batch, Answer>;
+export interface ProduceAttempt<Batch, Answer> {
+  readonly pending: UnsettledBatch<Batch, Answer>;
   /** Encode the batch with these numbers. Undefined if the producer is not idempotent. */
-  readonly numbers: BatchNumbers | undefined;
+  readonly numbers: BatchProducerFields | undefined;
   /** An earlier attempt may be in the log. */
   readonly wasInDoubt: boolean;
   /** The leader's response. It is stored here until the responses to all earlier batches have arrived. */
@@ -115,34 +115,34 @@ export interface Attempt<Batch, Answer> {
  * - `retry`: send the batches again after a pause.
  * - `restart`: send the batches again, with new numbers.
  */
-export interface Decision<Batch, Answer> {
+export interface BatchDecision<Batch, Answer> {
   readonly kind: 'written' | 'duplicate' | 'failed' | 'retry' | 'restart';
-  readonly pending: Pending<Batch, Answer>;
+  readonly pending: UnsettledBatch<Batch, Answer>;
   readonly code: ErrorCode;
   readonly answer: Answer;
 }
 
 export class PartitionProducer<
   Batch extends { readonly recordCount: number },
-  Answer extends LeaderAnswer,
+  Answer extends ProduceResult,
 > {
   readonly #options: PartitionProducerOptions<Batch>;
   /** The unsettled batches, oldest first. The first `#inFlight` are in flight; only a prefix has sequence numbers. */
-  readonly #queue: Pending<Batch, Answer>[] = [];
+  readonly #queue: UnsettledBatch<Batch, Answer>[] = [];
   #inFlight = 0;
   #identity: ProducerIdentity | undefined;
   #spentId: ProducerId | undefined;
   #nextSequence = 0;
   #restartsInARow = 0;
   /** The oldest batch, if invalid records were removed from it after it got its sequence numbers. */
-  #reduced: Pending<Batch, Answer> | undefined;
+  #reduced: UnsettledBatch<Batch, Answer> | undefined;
 
   constructor(options: PartitionProducerOptions<Batch>) {
     this.#options = options;
   }
 
   /** The unsettled batches, oldest first. */
-  get queue(): readonly Pending<Batch, Answer>[] {
+  get queue(): readonly UnsettledBatch<Batch, Answer>[] {
     return this.#queue;
   }
 
@@ -155,18 +155,18 @@ export class PartitionProducer<
     return this.#queue[this.#inFlight]?.batch;
   }
 
-  /** Call `identify` before `send`. */
+  /** Call `setProducerId` before `send`. */
   get needsIdentity(): boolean {
     return this.#identity === undefined && this.#options.isIdempotent !== false;
   }
 
   /** A producer id that cannot be used for this partition any more. */
-  get spentId(): ProducerId | undefined {
+  get exhaustedProducerId(): ProducerId | undefined {
     return this.#spentId;
   }
 
   /** Sets the producer id and its first epoch. This class bumps the epoch without asking a broker (KIP-360). */
-  identify(identity: ProducerIdentity, nextSequence = 0): void {
+  setProducerId(identity: ProducerIdentity, nextSequence = 0): void {
     // A leader that has shed producers refuses all up to their highest id and epoch. A new id can be
     // below that too, so the epoch grows with each further refusal.
     const refusals = this.#restartsInARow - 1;
@@ -177,7 +177,7 @@ export class PartitionProducer<
   }
 
   /** Queues a batch. `isInDoubt` says that the caller has sent it before, with the numbers that it will get here. */
-  add(batch: Batch, isInDoubt = false): Pending<Batch, Answer> {
+  add(batch: Batch, isInDoubt = false): UnsettledBatch<Batch, Answer> {
     const pending = newPending<Batch, Answer>(batch);
     pending.isInDoubt = isInDoubt;
     this.#queue.push(pending);
@@ -185,10 +185,10 @@ export class PartitionProducer<
   }
 
   /** Takes the next batch. The caller sends it, and reports the answer or the broken attempt. */
-  send(): Attempt<Batch, Answer> {
+  send(): ProduceAttempt<Batch, Answer> {
     const pending = this.#queue[this.#inFlight];
     assert(pending !== undefined && this.hasRoom, 'there must be a batch to send, and room for it');
-    pending.numbers ??= this.#number(pending.batch);
+    pending.numbers ??= this.#assignSequence(pending.batch);
     const { numbers, isInDoubt: wasInDoubt } = pending;
     const attempt = { pending, numbers, wasInDoubt, answer: undefined };
     pending.attempt = attempt;
@@ -199,15 +199,15 @@ export class PartitionProducer<
   }
 
   /** Applies an answer and returns the decisions, in order: none if it is stale, or earlier batches are unanswered. */
-  answered(attempt: Attempt<Batch, Answer>, answer: Answer): Decision<Batch, Answer>[] {
+  answered(attempt: ProduceAttempt<Batch, Answer>, answer: Answer): BatchDecision<Batch, Answer>[] {
     if (attempt.pending.attempt !== attempt) return [];
     attempt.answer = answer;
-    return this.decideAnswered();
+    return this.processResponses();
   }
 
   /** Processes the responses to the oldest batches, up to the first unanswered one. Call it after `giveUp` too. */
-  decideAnswered(): Decision<Batch, Answer>[] {
-    const decisions: Decision<Batch, Answer>[] = [];
+  processResponses(): BatchDecision<Batch, Answer>[] {
+    const decisions: BatchDecision<Batch, Answer>[] = [];
     for (;;) {
       const head = this.#queue[0]?.attempt;
       if (head?.answer === undefined) return decisions;
@@ -219,48 +219,48 @@ export class PartitionProducer<
   }
 
   /** Requeues all in-flight batches after a request got no response. Returns false if that request was obsolete. */
-  broken(attempt: Attempt<Batch, Answer>): boolean {
+  requeueAfterDisconnect(attempt: ProduceAttempt<Batch, Answer>): boolean {
     if (attempt.pending.attempt !== attempt) return false;
-    this.sendAgain();
+    this.requeueForNewLeader();
     return true;
   }
 
   /** Takes back the batches in flight, because there is a new leader. Late answers are ignored. */
-  sendAgain(): void {
+  requeueForNewLeader(): void {
     for (let at = 0; at < this.#inFlight; at++) this.#at(at).attempt = undefined;
     this.#inFlight = 0;
   }
 
   /** Removes a batch that must not be sent again. `isInDoubt` says whether it may be in the log. */
-  giveUp(pending: Pending<Batch, Answer>): void {
+  giveUp(pending: UnsettledBatch<Batch, Answer>): void {
     this.#remove(pending);
     if (this.#options.isTransactional === true) return;
     // If the dropped batch was not written, it leaves a gap in the sequence numbers, and we need a
     // new producer epoch. If a later batch was sent, the leader's response to it will reveal such a
     // gap. Otherwise nothing will, so start the new epoch now.
     const isLast = this.#queue[0]?.numbers === undefined;
-    if (pending.numbers !== undefined && isLast) this.#restart(false);
+    if (pending.numbers !== undefined && isLast) this.#bumpEpoch(false);
   }
 
   #decide(
-    attempt: Attempt<Batch, Answer>,
+    attempt: ProduceAttempt<Batch, Answer>,
     code: ErrorCode,
     answer: Answer,
-  ): Decision<Batch, Answer>['kind'] | 'split' {
+  ): BatchDecision<Batch, Answer>['kind'] | 'split' {
     const { pending } = attempt;
     if (code === 'NONE' || code === 'DUPLICATE_SEQUENCE_NUMBER') {
       pending.isInDoubt = false;
       this.#restartsInARow = 0;
-      if (pending === this.#reduced && code === 'NONE') this.#restartAfterGap();
+      if (pending === this.#reduced && code === 'NONE') this.#bumpEpochAfterGap();
       this.#remove(pending);
       return code === 'NONE' ? 'written' : 'duplicate';
     }
     if (attempt.numbers !== undefined && NUMBERS_REFUSED.has(code)) {
-      return this.#numbersRefused(attempt, attempt.numbers, code);
+      return this.#onSequenceRejected(attempt, attempt.numbers, code);
     }
-    if (answer.notWritten) this.#nothingWritten(attempt.wasInDoubt);
+    if (answer.notWritten) this.#onBatchRejected(attempt.wasInDoubt);
     if (ERRORS[code].retriable) {
-      this.sendAgain();
+      this.requeueForNewLeader();
       return 'retry';
     }
     const isNamed = code === 'INVALID_RECORD' && (answer.recordErrors?.length ?? 0) > 0;
@@ -269,32 +269,33 @@ export class PartitionProducer<
       isTransactional === true || (!isNamed && isShared?.(pending.batch) === true);
     const splits = seeksRecord ? isRecordRefused(code) : code === 'MESSAGE_TOO_LARGE';
     if (splits && this.#split(pending, code)) return 'split';
-    if (!splits && code === 'INVALID_RECORD' && this.#reduce(pending, answer)) return 'split';
+    if (!splits && code === 'INVALID_RECORD' && this.#removeInvalidRecords(pending, answer))
+      return 'split';
     this.giveUp(pending);
     return 'failed';
   }
 
-  #numbersRefused(
-    { pending, wasInDoubt }: Attempt<Batch, Answer>,
-    { baseSequence }: BatchNumbers,
+  #onSequenceRejected(
+    { pending, wasInDoubt }: ProduceAttempt<Batch, Answer>,
+    { baseSequence }: BatchProducerFields,
     code: ErrorCode,
   ): 'restart' | 'failed' {
-    this.#nothingWritten(wasInDoubt && code !== 'OUT_OF_ORDER_SEQUENCE_NUMBER');
+    this.#onBatchRejected(wasInDoubt && code !== 'OUT_OF_ORDER_SEQUENCE_NUMBER');
     const canRestart = this.#options.canRestart !== false && this.#restartsInARow < RESTARTS_MAX;
     if (pending.isInDoubt || !canRestart || this.#options.isTransactional === true) {
       this.giveUp(pending);
       return 'failed';
     }
     this.#restartsInARow++;
-    this.sendAgain();
+    this.requeueForNewLeader();
     // Sequence 0 is always valid for a new producer, so here the id itself was refused.
     const isIdRefused = code === 'UNKNOWN_PRODUCER_ID' && baseSequence === 0;
-    this.#restart(isIdRefused || code === 'INVALID_PRODUCER_EPOCH');
+    this.#bumpEpoch(isIdRefused || code === 'INVALID_PRODUCER_EPOCH');
     return 'restart';
   }
 
   /** Handles the leader's rejection of the oldest batch. `isInDoubt` is true if an earlier send may have written it. */
-  #nothingWritten(isInDoubt: boolean): void {
+  #onBatchRejected(isInDoubt: boolean): void {
     this.#at(0).isInDoubt = isInDoubt;
     if (isInDoubt || this.#at(0).numbers === undefined) return;
     // The leader accepts no gaps, so the later batches were not written either.
@@ -302,7 +303,7 @@ export class PartitionProducer<
   }
 
   /** Starts a new epoch at sequence 0. Leaders then refuse late attempts of the old one. */
-  #restart(needsNewId: boolean): void {
+  #bumpEpoch(needsNewId: boolean): void {
     const identity = this.#identity;
     assert(identity !== undefined, 'a batch with numbers has a producer id');
     for (const pending of this.#queue) {
@@ -319,7 +320,7 @@ export class PartitionProducer<
     }
   }
 
-  #number({ recordCount }: Batch): BatchNumbers | undefined {
+  #assignSequence({ recordCount }: Batch): BatchProducerFields | undefined {
     if (this.#options.isIdempotent === false) return undefined;
     assert(this.#identity !== undefined, 'a producer id is needed before a batch is sent');
     const { producerId, producerEpoch: epoch } = this.#identity;
@@ -332,13 +333,13 @@ export class PartitionProducer<
    * Splits a rejected batch, keeping its sequence numbers. Returns false if an earlier attempt may
    * have written it, because the leader would not recognise the parts as duplicates.
    */
-  #split(pending: Pending<Batch, Answer>, code: ErrorCode): boolean {
+  #split(pending: UnsettledBatch<Batch, Answer>, code: ErrorCode): boolean {
     const parts = this.#options.split?.(pending.batch, code);
     const { isInDoubt } = pending;
     if (parts === undefined || (isInDoubt && parts.length > 1)) return false;
-    this.sendAgain();
+    this.requeueForNewLeader();
     let { numbers } = pending;
-    const added = parts.map((batch): Pending<Batch, Answer> => {
+    const added = parts.map((batch): UnsettledBatch<Batch, Answer> => {
       const part = { ...newPending<Batch, Answer>(batch), numbers, isInDoubt };
       numbers = numbers && {
         ...numbers,
@@ -352,12 +353,15 @@ export class PartitionProducer<
   }
 
   /** Removes the invalid records from a batch, to send the rest again. Returns false if the whole batch fails. */
-  #reduce(pending: Pending<Batch, Answer>, { recordErrors = [], notWritten }: Answer): boolean {
+  #removeInvalidRecords(
+    pending: UnsettledBatch<Batch, Answer>,
+    { recordErrors = [], notWritten }: Answer,
+  ): boolean {
     const { reduce } = this.#options;
     if (reduce === undefined || recordErrors.length === 0 || !notWritten) return false;
     if (recordErrors.length >= pending.batch.recordCount) {
       // Every record is invalid, so the batch fails and leaves a gap in the sequence numbers.
-      if (pending.numbers !== undefined) this.#restartAfterGap();
+      if (pending.numbers !== undefined) this.#bumpEpochAfterGap();
       return false;
     }
     if (pending.numbers === undefined) {
@@ -366,7 +370,7 @@ export class PartitionProducer<
       this.#remove(pending);
       this.#queue.splice(this.#inFlight, 0, pending);
     } else {
-      this.sendAgain();
+      this.requeueForNewLeader();
       this.#reduced = pending;
     }
     reduce(pending.batch, recordErrors, pending.isInDoubt);
@@ -378,13 +382,13 @@ export class PartitionProducer<
    * left a gap in the sequence numbers. That cannot duplicate them: the leader rejects batches
    * after a gap.
    */
-  #restartAfterGap(): void {
-    this.sendAgain();
+  #bumpEpochAfterGap(): void {
+    this.requeueForNewLeader();
     for (const later of this.#queue.slice(1)) later.isInDoubt = false;
-    this.#restart(false);
+    this.#bumpEpoch(false);
   }
 
-  #remove(pending: Pending<Batch, Answer>): void {
+  #remove(pending: UnsettledBatch<Batch, Answer>): void {
     const at = this.#queue.indexOf(pending);
     assert(at >= 0, 'a batch is settled once');
     this.#queue.splice(at, 1);
@@ -393,7 +397,7 @@ export class PartitionProducer<
     pending.attempt = undefined;
   }
 
-  #at(index: number): Pending<Batch, Answer> {
+  #at(index: number): UnsettledBatch<Batch, Answer> {
     const pending = this.#queue[index];
     assert(pending !== undefined, 'batches in flight are in the queue');
     return pending;
@@ -410,7 +414,7 @@ const NUMBERS_REFUSED: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'INVALID_PRODUCER_EPOCH',
 ]);
 
-const newPending = <Batch, Answer>(batch: Batch): Pending<Batch, Answer> => ({
+const newPending = <Batch, Answer>(batch: Batch): UnsettledBatch<Batch, Answer> => ({
   batch,
   attempts: 0,
   isInDoubt: false,

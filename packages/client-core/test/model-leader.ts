@@ -9,11 +9,11 @@ import { LogError } from '@relevo/log/files/log-error';
 import { ProducerState } from '@relevo/log/producers/producer-state';
 import { PartitionProducer } from '@relevo/client-core/partition-producer';
 import type {
-  Attempt,
-  BatchNumbers,
-  Decision,
-  LeaderAnswer,
-  Pending,
+  ProduceAttempt,
+  BatchProducerFields,
+  BatchDecision,
+  ProduceResult,
+  UnsettledBatch,
 } from '@relevo/client-core/partition-producer';
 import { sequenceAfter } from '@relevo/record/batch-header';
 
@@ -23,9 +23,9 @@ export interface ModelBatch {
   readonly recordCount: number;
 }
 
-export type Kind = Decision<ModelBatch, LeaderAnswer>['kind'];
-type ModelAttempt = Attempt<ModelBatch, LeaderAnswer>;
-type PendingBatch = Pending<ModelBatch, LeaderAnswer>;
+export type Kind = BatchDecision<ModelBatch, ProduceResult>['kind'];
+type ModelAttempt = ProduceAttempt<ModelBatch, ProduceResult>;
+type PendingBatch = UnsettledBatch<ModelBatch, ProduceResult>;
 
 /**
  * What happens to a request: `write` it and answer, write it and answer that the outcome is unknown,
@@ -46,13 +46,13 @@ export const batchOf = (records: readonly number[]): ModelBatch => ({
   recordCount: records.length,
 });
 
-export const answerOf = (code: ErrorCode, notWritten = code !== 'NONE'): LeaderAnswer => ({
+export const answerOf = (code: ErrorCode, notWritten = code !== 'NONE'): ProduceResult => ({
   error: ERRORS[code].number,
   notWritten,
 });
 
 export class ModelLeader {
-  readonly producer: PartitionProducer<ModelBatch, LeaderAnswer>;
+  readonly producer: PartitionProducer<ModelBatch, ProduceResult>;
   readonly outcomes = new Map<number, 'written' | 'not written' | 'unknown'>();
   /** How often each decision was made. */
   readonly counts = new Map<Kind, number>();
@@ -62,7 +62,7 @@ export class ModelLeader {
   /** How many batches of the log no failover can remove. */
   #committed = 0;
   #requests: ModelAttempt[] = [];
-  #answers: { readonly attempt: ModelAttempt; readonly answer: LeaderAnswer }[] = [];
+  #answers: { readonly attempt: ModelAttempt; readonly answer: ProduceResult }[] = [];
   /** Attempts whose answers are lost. */
   #unanswered: ModelAttempt[] = [];
   #recordCount = 0;
@@ -87,7 +87,7 @@ export class ModelLeader {
     for (let sent = 0; sent < count && producer.hasRoom && producer.next !== undefined; sent++) {
       if (producer.needsIdentity) {
         const id = producerId(++this.#lastId);
-        producer.identify({ producerId: id, producerEpoch: producerEpoch(0) });
+        producer.setProducerId({ producerId: id, producerEpoch: producerEpoch(0) });
       }
       this.#requests.push(producer.send());
     }
@@ -109,7 +109,7 @@ export class ModelLeader {
     this.#follow(this.producer.answered(next.attempt, next.answer));
   }
 
-  #follow(decisions: readonly Decision<ModelBatch, LeaderAnswer>[]): void {
+  #follow(decisions: readonly BatchDecision<ModelBatch, ProduceResult>[]): void {
     for (const { kind, pending } of decisions) {
       this.counts.set(kind, (this.counts.get(kind) ?? 0) + 1);
       if (kind === 'retry' || kind === 'restart') continue;
@@ -125,7 +125,7 @@ export class ModelLeader {
     this.#requests = [];
     this.#answers = [];
     this.#unanswered = [];
-    for (const attempt of broken) this.producer.broken(attempt);
+    for (const attempt of broken) this.producer.requeueAfterDisconnect(attempt);
   }
 
   /** Another broker leads, which lacks what was not committed. Late answers can still arrive. */
@@ -134,7 +134,7 @@ export class ModelLeader {
     this.#log = this.#log.slice(0, this.#committed);
     this.#state = this.#newState();
     for (const { header } of this.#log) this.#state.note(header);
-    this.producer.sendAgain();
+    this.producer.requeueForNewLeader();
   }
 
   /** The deadline of the oldest batch passes. */
@@ -143,7 +143,7 @@ export class ModelLeader {
     if (oldest === undefined) return;
     this.producer.giveUp(oldest);
     this.#settle(oldest, false);
-    this.#follow(this.producer.decideAnswered());
+    this.#follow(this.producer.processResponses());
   }
 
   /** The leader forgets the producer, which has been silent for a long time. */
@@ -194,7 +194,7 @@ export class ModelLeader {
     }
   }
 
-  #treat({ numbers, pending }: ModelAttempt, treatment: Treatment): LeaderAnswer {
+  #treat({ numbers, pending }: ModelAttempt, treatment: Treatment): ProduceResult {
     const { records } = pending.batch;
     if (treatment !== 'write' && treatment !== 'doubt' && treatment !== 'lose') {
       return answerOf(treatment);
@@ -214,7 +214,7 @@ export class ModelLeader {
     }
   }
 
-  #append(numbers: BatchNumbers, records: readonly number[]): void {
+  #append(numbers: BatchProducerFields, records: readonly number[]): void {
     const header = this.#header(numbers, Math.max(1, records.length));
     this.#log.push({ header, records });
     this.#state.note(header);
@@ -224,7 +224,7 @@ export class ModelLeader {
     this.#committed = Math.max(this.#committed, count);
   }
 
-  #header(numbers: BatchNumbers, count: number): StoredBatch['header'] {
+  #header(numbers: BatchProducerFields, count: number): StoredBatch['header'] {
     const first = (this.#log.at(-1)?.header.lastOffset ?? -1) + 1;
     return {
       ...numbers,

@@ -2,7 +2,7 @@ import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { ErrorCode } from '@relevo/base/errors';
 import { PRODUCER_EPOCH_MAX, PartitionProducer } from '@relevo/client-core/partition-producer';
 import type {
-  LeaderAnswer,
+  ProduceResult,
   PartitionProducerOptions,
 } from '@relevo/client-core/partition-producer';
 import fc from 'fast-check';
@@ -76,8 +76,8 @@ describe('under any schedule', () => {
 
 /** A producer with id 7, epoch 3. `send` sends a batch of two records. */
 function started(options: Partial<PartitionProducerOptions<ModelBatch>> = {}) {
-  const producer = new PartitionProducer<ModelBatch, LeaderAnswer>({ maxInFlight: 5, ...options });
-  producer.identify({ producerId: producerId(7), producerEpoch: producerEpoch(3) });
+  const producer = new PartitionProducer<ModelBatch, ProduceResult>({ maxInFlight: 5, ...options });
+  producer.setProducerId({ producerId: producerId(7), producerEpoch: producerEpoch(3) });
   const send = () => {
     if (producer.next === undefined) producer.add(batchOf([1, 2]));
     return producer.send();
@@ -125,7 +125,7 @@ describe('numbers', () => {
   test('start again after a batch without a valid record, and later batches are not in doubt', () => {
     const { producer, send } = started({ reduce: () => expect.unreachable() });
     const [lost] = [send(), send()];
-    producer.broken(lost);
+    producer.requeueAfterDisconnect(lost);
     const [first] = [send(), send()];
     const recordErrors = [0, 1].map((index) => ({ index, message: 'invalid' }));
     producer.answered(first, { ...answerOf('INVALID_RECORD'), notWritten: true, recordErrors });
@@ -140,7 +140,7 @@ describe('numbers', () => {
       [7, 3, 0],
       [7, 3, 2],
     ]);
-    expect(producer.broken(first)).toBe(true);
+    expect(producer.requeueAfterDisconnect(first)).toBe(true);
     expect([send(), send(), send()].map(numbersOf)).toEqual([
       [7, 3, 0],
       [7, 3, 2],
@@ -169,15 +169,15 @@ describe('numbers', () => {
 
   test('need a new producer id when the epochs are used up, or the id is refused', () => {
     const { producer, send, outcome } = started();
-    producer.identify({
+    producer.setProducerId({
       producerId: producerId(8),
       producerEpoch: producerEpoch(PRODUCER_EPOCH_MAX),
     });
     producer.giveUp(send().pending);
-    expect([producer.needsIdentity, producer.spentId]).toEqual([true, 8]);
-    producer.identify({ producerId: producerId(9), producerEpoch: producerEpoch(0) });
+    expect([producer.needsIdentity, producer.exhaustedProducerId]).toEqual([true, 8]);
+    producer.setProducerId({ producerId: producerId(9), producerEpoch: producerEpoch(0) });
     expect(outcome('UNKNOWN_PRODUCER_ID')).toBe('restart');
-    expect([producer.needsIdentity, producer.spentId]).toEqual([true, 9]);
+    expect([producer.needsIdentity, producer.exhaustedProducerId]).toEqual([true, 9]);
   });
 
   test('are not set if the producer is not idempotent', () => {
@@ -189,7 +189,7 @@ describe('numbers', () => {
 describe('a batch', () => {
   const doubtful = (code: ErrorCode): string => {
     const { producer, send, outcome } = started();
-    producer.broken(send());
+    producer.requeueAfterDisconnect(send());
     return outcome(code);
   };
 
@@ -217,7 +217,7 @@ describe('a batch', () => {
   test('that may be in the log is not split', () => {
     const split = (): ModelBatch[] => [batchOf([1]), batchOf([2])];
     const { producer, send, outcome } = started({ split });
-    producer.broken(send());
+    producer.requeueAfterDisconnect(send());
     expect(outcome('MESSAGE_TOO_LARGE')).toBe('failed in doubt');
     expect(outcome('MESSAGE_TOO_LARGE')).toBe('');
     expect([send(), send()].map(numbersOf)).toEqual([
@@ -230,7 +230,7 @@ describe('a batch', () => {
     const replacements = [[batchOf([1])]];
     const { producer, send, outcome } = started({ split: () => replacements.pop() });
     const first = send();
-    producer.broken(first);
+    producer.requeueAfterDisconnect(first);
     expect(outcome('MESSAGE_TOO_LARGE')).toBe('');
     expect(producer.queue[0]).toMatchObject({
       numbers: first.numbers,
@@ -252,9 +252,9 @@ describe('a batch', () => {
     const decisions = producer.answered(first, answerOf('NONE'));
     expect(decisions.map(({ pending }) => pending)).toEqual([first.pending, second.pending]);
     const late = send();
-    producer.sendAgain();
+    producer.requeueForNewLeader();
     expect(producer.answered(late, answerOf('NONE'))).toEqual([]);
-    expect(producer.broken(late)).toBe(false);
+    expect(producer.requeueAfterDisconnect(late)).toBe(false);
     expect(producer.queue.length).toBe(1);
   });
 });
@@ -264,5 +264,5 @@ test('an answer that came before its turn counts when the batch before it is giv
   const [first, second] = [send(), send()];
   expect(producer.answered(second, answerOf('NONE'))).toEqual([]);
   producer.giveUp(first.pending);
-  expect(producer.decideAnswered()).toMatchObject([{ kind: 'written', pending: second.pending }]);
+  expect(producer.processResponses()).toMatchObject([{ kind: 'written', pending: second.pending }]);
 });

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { GIVE_BACK } from '@relevo/client-core/work/held-job';
+import { GIVE_BACK_ACTION } from '@relevo/client-core/work/held-job';
 import type { HeldJob } from '@relevo/client-core/work/held-job';
 import { PendingAcknowledgements } from '@relevo/client-core/work/pending-acknowledgements';
 
@@ -34,13 +34,13 @@ function acknowledged(...offsets: number[]) {
     const job = { ...JOB, record: { ...RECORD, offset } };
     pending.add({
       job,
-      action: GIVE_BACK,
+      action: GIVE_BACK_ACTION,
       done: (failure) => (outcomes[offset] = failure?.code ?? 'NONE'),
     });
   }
   /** Answers the ranges of the next message, and returns them. */
   const answer = (...codes: ErrorCode[]): string[] =>
-    pending.take().map(({ id, firstOffset, lastOffset }, index) => {
+    pending.takeUnsent().map(({ id, firstOffset, lastOffset }, index) => {
       pending.answered({ id, error: ERRORS[codes[index] ?? 'NONE'].number, message: '' });
       return `${firstOffset}-${lastOffset}`;
     });

@@ -6,7 +6,7 @@ function afterBlock() {
   const lease = new WorkerLease(0);
   lease.sentHeartbeat(100);
   lease.tick(100);
-  lease.blocked(6_100, true);
+  lease.noteEventLoopBlocked(6_100, true);
   expect(lease.tick(6_100)).toBe(false);
   return lease;
 }

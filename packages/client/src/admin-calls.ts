@@ -11,11 +11,11 @@ import type { Method } from '@relevo/base/ports';
 import { CallFailure } from '@relevo/client-connection/any-broker';
 import type { AnyBrokerAnswer } from '@relevo/client-connection/any-broker';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
-import { RelevoError, callError } from '@relevo/client-connection/errors';
+import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import type { Metadata } from '@relevo/client-connection/metadata';
 import type { AdminCallOptions } from './admin-options.ts';
 import type { Call } from './groups-admin.ts';
-import { whyNotRead } from './offset-lookup.ts';
+import { explainReadFailure } from './offset-lookup.ts';
 
 interface Deps {
   readonly ports: ClientPorts;
@@ -86,8 +86,8 @@ export class AdminCalls {
       if (!(thrown instanceof CallFailure)) throw thrown;
       const { error } = thrown;
       if (!(error instanceof RelevoError) || error.code !== 'TIMED_OUT')
-        throw callError(what, error);
-      const message = `${what}: no broker answered within ${timeoutMs} ms; last error: ${whyNotRead(error.cause)}`;
+        throw toRelevoError(what, error);
+      const message = `${what}: no broker answered within ${timeoutMs} ms; last error: ${explainReadFailure(error.cause)}`;
       throw new RelevoError('TIMED_OUT', message, { cause: error.cause });
     }
   }
@@ -111,7 +111,7 @@ export class AdminCalls {
       const { error, retriedBlindly } = thrown;
       if (retriedBlindly && error instanceof RpcError && error.code === doneBefore)
         return undefined;
-      throw callError(what, error, retriedBlindly && !isDefinite(error));
+      throw toRelevoError(what, error, retriedBlindly && !isDefinite(error));
     }
   }
 }

@@ -4,15 +4,15 @@ import {
   DAY_MS,
   checkFunction,
   checkMethods,
-  checkNames,
-  flag,
-  invalid,
-  list,
-  text,
-  wholeWithin,
-  within,
+  checkOptionNames,
+  checkedBoolean,
+  invalidArgument,
+  checkedArray,
+  checkedString,
+  checkedInteger,
+  checkedNumber,
 } from '@relevo/client-connection/options';
-import type { NamesOf } from '@relevo/client-connection/options';
+import type { OptionNames } from '@relevo/client-connection/options';
 import { checkedIsolation } from './isolation.ts';
 import type { Isolation } from './isolation.ts';
 
@@ -106,8 +106,8 @@ export interface TopicRestoreOptions extends TopicPurgeOptions {
   readonly as?: string | undefined;
 }
 
-const CALL: NamesOf<AdminCallOptions> = { timeoutMs: true, signal: true };
-const NEW_TOPIC: NamesOf<NewTopic> = {
+const CALL: OptionNames<AdminCallOptions> = { timeoutMs: true, signal: true };
+const NEW_TOPIC: OptionNames<NewTopic> = {
   topic: true,
   partitions: true,
   replicationFactor: true,
@@ -118,144 +118,147 @@ const NEW_TOPIC: NamesOf<NewTopic> = {
   onWarning: true,
   ...CALL,
 };
-const CHANGE: NamesOf<ConfigChange> = {
+const CHANGE: OptionNames<ConfigChange> = {
   topic: true,
   set: true,
   unset: true,
   onWarning: true,
   ...CALL,
 };
-const OFFSETS: NamesOf<OffsetsQuery> = {
+const OFFSETS: OptionNames<OffsetsQuery> = {
   topic: true,
   partitions: true,
   at: true,
   isolation: true,
   ...CALL,
 };
-const DELETION: NamesOf<RecordsDeletion> = {
+const DELETION: OptionNames<RecordsDeletion> = {
   topic: true,
   partitions: true,
   before: true,
   ...CALL,
 };
-const ELECTION: NamesOf<ElectionRequest> = { topic: true, partitions: true, ...CALL };
-const LOG_DIRS: NamesOf<LogDirsQuery> = { topics: true, ...CALL };
+const ELECTION: OptionNames<ElectionRequest> = { topic: true, partitions: true, ...CALL };
+const LOG_DIRS: OptionNames<LogDirsQuery> = { topics: true, ...CALL };
 
 /** Validates the options of an admin call. `names` lists those allowed besides `timeoutMs` and `signal`. */
-export function checkCall(
+export function checkAdminCallOptions(
   what: string,
   options: AdminCallOptions,
   names: Readonly<Record<string, true>> = {},
 ): void {
-  checkNames(what, options, { ...names, ...CALL });
+  checkOptionNames(what, options, { ...names, ...CALL });
   checkCallValues(options);
 }
 
 /** Validates the options of `deleteTopic`, `restoreTopic` and `purgeTopic`. */
-export function checkUndo(
+export function checkTopicDeletionOptions(
   what: string,
   options: TopicDeletionOptions & TopicRestoreOptions,
   names: Readonly<Record<string, true>>,
 ): void {
-  checkCall(what, options, names);
-  flag('purge', options.purge ?? false);
-  if (options.topicId !== undefined) text('topicId', options.topicId);
-  if (options.as !== undefined) text('as', options.as);
+  checkAdminCallOptions(what, options, names);
+  checkedBoolean('purge', options.purge ?? false);
+  if (options.topicId !== undefined) checkedString('topicId', options.topicId);
+  if (options.as !== undefined) checkedString('as', options.as);
 }
 
 export function checkNewTopic(options: NewTopic): void {
   // Tolerate the extra fields of `listTopics` and `createTopic` results, so these work as input.
-  checkNames('call of createTopic', options, NEW_TOPIC, ['topicId', 'created']);
+  checkOptionNames('call of createTopic', options, NEW_TOPIC, ['topicId', 'created']);
   checkCallValues(options);
   const { topic, partitions = -1, replicationFactor = -1, validateOnly = false } = options;
-  checkTopic(topic);
+  checkTopicName(topic);
   // Check only that the numbers fit into the request. The cluster decides which values it allows.
-  wholeWithin('partitions', partitions, INT32_MIN, INT32_MAX);
-  wholeWithin('replicationFactor', replicationFactor, INT32_MIN, INT32_MAX);
-  flag('validateOnly', validateOnly);
-  flag('ifNotExists', options.ifNotExists ?? false);
+  checkedInteger('partitions', partitions, INT32_MIN, INT32_MAX);
+  checkedInteger('replicationFactor', replicationFactor, INT32_MIN, INT32_MAX);
+  checkedBoolean('validateOnly', validateOnly);
+  checkedBoolean('ifNotExists', options.ifNotExists ?? false);
   checkFunction('onWarning', options.onWarning);
   checkConfig('config', options.config);
-  for (const replicas of list('assignment', options.assignment ?? [])) {
+  for (const replicas of checkedArray('assignment', options.assignment ?? [])) {
     checkNumbers('the replicas of a partition', replicas);
   }
 }
 
 export function checkConfigChange(options: ConfigChange): void {
-  checkNames('call of alterTopicConfig', options, CHANGE);
+  checkOptionNames('call of alterTopicConfig', options, CHANGE);
   checkCallValues(options);
-  checkTopic(options.topic);
+  checkTopicName(options.topic);
   checkFunction('onWarning', options.onWarning);
   checkConfig('set', options.set);
-  for (const name of list('unset', options.unset ?? [])) text('a setting', name);
+  for (const name of checkedArray('unset', options.unset ?? [])) checkedString('a setting', name);
 }
 
 export function checkOffsetsQuery(options: OffsetsQuery): void {
-  checkNames('call of listOffsets', options, OFFSETS);
+  checkOptionNames('call of listOffsets', options, OFFSETS);
   if (options.isolation !== undefined) checkedIsolation(options.isolation);
   checkCallValues(options);
-  checkTopic(options.topic);
+  checkTopicName(options.topic);
   checkNumbers('partitions', options.partitions ?? []);
 }
 
 export function checkRecordsDeletion(options: RecordsDeletion): void {
-  checkNames('call of deleteRecords', options, DELETION);
+  checkOptionNames('call of deleteRecords', options, DELETION);
   checkCallValues(options);
-  checkTopic(options.topic);
+  checkTopicName(options.topic);
   checkNumbers('partitions', options.partitions ?? []);
   const { before } = options;
-  if (before !== 'latest') wholeWithin('before', before, 0, Number.MAX_SAFE_INTEGER);
+  if (before !== 'latest') checkedInteger('before', before, 0, Number.MAX_SAFE_INTEGER);
 }
 
 export function checkElection(options: ElectionRequest): void {
-  checkNames('call of electLeaders', options, ELECTION);
+  checkOptionNames('call of electLeaders', options, ELECTION);
   checkCallValues(options);
-  if (options.topic !== undefined) checkTopic(options.topic);
+  if (options.topic !== undefined) checkTopicName(options.topic);
   checkNumbers('partitions', options.partitions ?? []);
   if (options.topic !== undefined || options.partitions === undefined) return;
   throw new RelevoError('INVALID_ARGUMENT', 'partitions can only be used together with topic');
 }
 
 export function checkLogDirsQuery(options: LogDirsQuery): void {
-  checkNames('call of describeLogDirs', options, LOG_DIRS);
+  checkOptionNames('call of describeLogDirs', options, LOG_DIRS);
   checkCallValues(options);
-  for (const topic of list('topics', options.topics ?? [])) checkTopic(topic);
+  for (const topic of checkedArray('topics', options.topics ?? [])) checkTopicName(topic);
 }
 
-export const checkBroker = (id: number): number => wholeWithin('broker', id, 0, INT32_MAX);
-export const checkNode = (id: number): number => wholeWithin('node', id, 0, INT32_MAX);
+export const checkBrokerId = (id: number): number => checkedInteger('broker', id, 0, INT32_MAX);
+export const checkNodeId = (id: number): number => checkedInteger('node', id, 0, INT32_MAX);
 
 /** Checks only that the topic name is a string. The cluster decides which names are valid. */
-export function checkTopic(topic: string): void {
-  if (typeof topic !== 'string') throw invalid('topic', 'a string', topic);
+export function checkTopicName(topic: string): void {
+  if (typeof topic !== 'string') throw invalidArgument('topic', 'a string', topic);
 }
 
-export const checkTotal = (total: number): number =>
-  wholeWithin('total', total, INT32_MIN, INT32_MAX);
+export const checkPartitionTotal = (total: number): number =>
+  checkedInteger('total', total, INT32_MIN, INT32_MAX);
 
-export function checkGrowth(options: AdminCallOptions & Pick<NewTopic, 'onWarning'>): void {
-  checkCall('call of createPartitions', options, { onWarning: true });
+export function checkCreatePartitionsOptions(
+  options: AdminCallOptions & Pick<NewTopic, 'onWarning'>,
+): void {
+  checkAdminCallOptions('call of createPartitions', options, { onWarning: true });
   checkFunction('onWarning', options.onWarning);
 }
 
 function checkCallValues({ timeoutMs, signal }: AdminCallOptions): void {
-  if (timeoutMs !== undefined) within('timeoutMs', timeoutMs, 1, DAY_MS);
+  if (timeoutMs !== undefined) checkedNumber('timeoutMs', timeoutMs, 1, DAY_MS);
   checkMethods('signal', signal, ['addEventListener', 'removeEventListener']);
 }
 
 export function checkNumbers(name: string, numbers: readonly number[]): void {
-  for (const number of list(name, numbers)) wholeWithin(`one of ${name}`, number, 0, INT32_MAX);
+  for (const number of checkedArray(name, numbers))
+    checkedInteger(`one of ${name}`, number, 0, INT32_MAX);
 }
 
 export function checkConfig(name: string, config: TopicConfig | undefined): void {
   if (config === undefined) return;
   // The entries of a Map are not properties, so they would be ignored silently.
   if (Object.prototype.toString.call(config) !== '[object Object]') {
-    throw invalid(name, 'an object of settings by name', config);
+    throw invalidArgument(name, 'an object of settings by name', config);
   }
   for (const [setting, value] of Object.entries(config)) {
     if (['string', 'number', 'boolean'].includes(typeof value)) continue;
-    throw invalid(`${name}["${setting}"]`, 'a string, a number or a boolean', value);
+    throw invalidArgument(`${name}["${setting}"]`, 'a string, a number or a boolean', value);
   }
 }
 

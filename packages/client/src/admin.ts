@@ -12,24 +12,24 @@ import type { TopicView } from '@relevo/client-connection/cluster-view';
 import type { Connections } from '@relevo/client-connection/connections';
 import { RelevoError, brokerError } from '@relevo/client-connection/errors';
 import type { Metadata } from '@relevo/client-connection/metadata';
-import { list } from '@relevo/client-connection/options';
-import { bounded, deferred } from '@relevo/client-connection/waiting';
+import { checkedArray } from '@relevo/client-connection/options';
+import { withTimeoutAndSignal, deferred } from '@relevo/client-connection/waiting';
 import { AdminCalls, TIMEOUT_MS, explainOldBroker } from './admin-calls.ts';
 import {
-  checkBroker,
-  checkCall,
+  checkBrokerId,
+  checkAdminCallOptions,
   configMap,
   checkConfigChange,
   checkElection,
   checkLogDirsQuery,
   checkNewTopic,
-  checkNode,
+  checkNodeId,
   checkOffsetsQuery,
   checkRecordsDeletion,
-  checkTopic,
-  checkGrowth,
-  checkTotal,
-  checkUndo,
+  checkTopicName,
+  checkCreatePartitionsOptions,
+  checkPartitionTotal,
+  checkTopicDeletionOptions,
 } from './admin-options.ts';
 import type {
   AdminCallOptions,
@@ -56,18 +56,18 @@ import type {
 } from './admin-results.ts';
 import { BackupsAdmin } from './backups-admin.ts';
 import { BrokersAdmin } from './brokers-admin.ts';
-import { askForSettings, checkSettingsChange, checkSettingsQuery } from './broker-settings.ts';
+import { fetchBrokerSettings, checkSettingsChange, checkSettingsQuery } from './broker-settings.ts';
 import type {
   BrokerSetting,
   BrokerSettingsChange,
   BrokerSettingsQuery,
 } from './broker-settings.ts';
 import {
-  checkDeletion,
-  checkGroup,
+  checkOffsetDeletion,
+  checkGroupId,
   checkGroupsQuery,
-  checkRemoval,
-  checkReset,
+  checkMemberRemoval,
+  checkOffsetReset,
 } from './groups-admin-options.ts';
 import type {
   GroupsQuery,
@@ -85,21 +85,21 @@ import type { ControllerCalls } from './moves-admin.ts';
 import {
   EARLIEST_TIMESTAMP,
   LATEST_TIMESTAMP,
-  deletionOf,
-  listingOf,
+  deleteRecordsCall,
+  listOffsetsCall,
   lookUpOffsets,
 } from './offset-lookup.ts';
-import type { AskLeader, FoundOffset, OffsetQuery } from './offset-lookup.ts';
+import type { LeaderOffsetsCall, FoundOffset, OffsetQuery } from './offset-lookup.ts';
 import { QueuesAdmin } from './queue/queues-admin.ts';
 import type { ReceiptCheck } from './receipts/verdict.ts';
 import { verifyReceipts } from './receipts/verify-receipts.ts';
 import type { VerifiableReceipt } from './receipts/verify-receipts.ts';
 import { MqttAdmin } from './mqtt-admin.ts';
-import { registryOf } from './schemas/registry.ts';
+import { schemaRegistryOf } from './schemas/registry.ts';
 import { SchedulesAdmin } from './schedules.ts';
 import { SchemasAdmin } from './schemas/schemas-admin.ts';
 import { isTopic } from './schemas/topic.ts';
-import { withValidation } from './schemas/typed-options.ts';
+import { withSchemaValidation } from './schemas/typed-options.ts';
 import type { NewTypedTopic } from './schemas/typed-options.ts';
 import { SecurityAdmin } from './security/security-admin.ts';
 import { TransactionAdmin } from './transactions/transaction-admin.ts';
@@ -190,9 +190,12 @@ export class Admin {
     const { topic, timeoutMs = TIMEOUT_MS, signal } = options;
     const named = { ...options, topic: topic.name };
     checkNewTopic(named);
-    const created = await this.#create({ ...named, config: withValidation(topic, options.config) });
+    const created = await this.#create({
+      ...named,
+      config: withSchemaValidation(topic, options.config),
+    });
     if (topic.register && options.validateOnly !== true)
-      await registryOf(this.#deps).register(
+      await schemaRegistryOf(this.#deps).register(
         topic,
         { timeoutMs, ...(signal && { signal }) },
         { isEmpty: created.created },
@@ -230,7 +233,11 @@ export class Admin {
     };
     this.#warn(options, warnings);
     if (validateOnly && created) return { topic, ...planned, created };
-    const view = await this.#seen(options, () => this.#deps.metadata.view.topic(topic), what);
+    const view = await this.#untilInMetadata(
+      options,
+      () => this.#deps.metadata.view.topic(topic),
+      what,
+    );
     return {
       topic,
       topicId: view.topicId,
@@ -249,8 +256,8 @@ export class Admin {
     topic: string,
     options: AdminCallOptions | TopicDeletionOptions = {},
   ): Promise<void> {
-    checkTopic(topic);
-    checkUndo('call of deleteTopic', options, { purge: true });
+    checkTopicName(topic);
+    checkTopicDeletionOptions('call of deleteTopic', options, { purge: true });
     const request = deleteTopicRequest({
       name: topic,
       purge: 'purge' in options && options.purge === true,
@@ -260,7 +267,7 @@ export class Admin {
     const gone = 'UNKNOWN_TOPIC_OR_PARTITION';
     const answer = await this.#calls.change(deleteTopic, request, what, options, gone);
     const { view } = this.#deps.metadata;
-    await this.#seen(
+    await this.#untilInMetadata(
       options,
       () => (isGone(view.topic(topic), answer?.topicId) ? true : undefined),
       what,
@@ -269,7 +276,7 @@ export class Admin {
 
   /** The deleted topics that can be restored, oldest first. */
   async listDeletedTopics(options: AdminCallOptions = {}): Promise<readonly DeletedTopic[]> {
-    checkCall('call of listDeletedTopics', options);
+    checkAdminCallOptions('call of listDeletedTopics', options);
     const { topics } = await this.#calls
       .read(AdminService.listDeletedTopics, {}, 'listing deleted topics', options)
       .catch(explainNoUndo);
@@ -282,8 +289,8 @@ export class Admin {
    * the name, and INVALID_REQUEST if several have it and no `topicId` is given.
    */
   async restoreTopic(topic: string, options: TopicRestoreOptions = {}): Promise<RestoredTopic> {
-    checkTopic(topic);
-    checkUndo('call of restoreTopic', options, { topicId: true, as: true });
+    checkTopicName(topic);
+    checkTopicDeletionOptions('call of restoreTopic', options, { topicId: true, as: true });
     const { as: newName = topic, topicId: chosen, ...call } = options;
     // Send the topic's id, so that the controller can recognise a retry of a successful restore.
     const kept = chosen === undefined ? await this.listDeletedTopics(call) : [];
@@ -294,7 +301,7 @@ export class Admin {
       .call(AdminService.restoreTopic, { topic, topicId, newName }, what, call)
       .catch(explainNoUndo);
     const { view } = this.#deps.metadata;
-    return this.#seen(
+    return this.#untilInMetadata(
       call,
       () => (view.topic(newName)?.topicId === restored.topicId ? restored : undefined),
       what,
@@ -303,8 +310,8 @@ export class Admin {
 
   /** Permanently erases the deleted topics of this name. Rejects with UNKNOWN_TOPIC_OR_PARTITION if there are none. */
   async purgeTopic(topic: string, options: TopicPurgeOptions = {}): Promise<void> {
-    checkTopic(topic);
-    checkUndo('call of purgeTopic', options, { topicId: true });
+    checkTopicName(topic);
+    checkTopicDeletionOptions('call of purgeTopic', options, { topicId: true });
     const request = { topic, topicId: options.topicId ?? '' };
     const what = `purging topic "${topic}"`;
     await this.#calls
@@ -318,9 +325,9 @@ export class Admin {
     total: number,
     options: AdminCallOptions | Pick<NewTopic, keyof AdminCallOptions | 'onWarning'> = {},
   ): Promise<void> {
-    checkTopic(topic);
-    checkTotal(total);
-    checkGrowth(options);
+    checkTopicName(topic);
+    checkPartitionTotal(total);
+    checkCreatePartitionsOptions(options);
     const request = createPartitionsRequest({ topic, partitions: total });
     const what = `increasing topic "${topic}" to ${total} partitions`;
     const answer = await this.#calls.call(AdminService.createPartitions, request, what, options);
@@ -328,7 +335,7 @@ export class Admin {
     const { view } = this.#deps.metadata;
     const isThere = (): true | undefined =>
       (view.topic(topic)?.partitionCount ?? 0) >= total ? true : undefined;
-    await this.#seen(options, isThere, what);
+    await this.#untilInMetadata(options, isThere, what);
   }
 
   async alterTopicConfig(options: ConfigChange): Promise<void> {
@@ -358,7 +365,7 @@ export class Admin {
     checkSettingsQuery(options);
     const { broker, names = [], ...call } = options;
     if (broker !== undefined) {
-      return askForSettings(this.#deps.connections, await this.describeCluster(call), options);
+      return fetchBrokerSettings(this.#deps.connections, await this.describeCluster(call), options);
     }
     const request = { brokerId: undefined, names };
     const what = 'describing the settings of the cluster';
@@ -381,7 +388,7 @@ export class Admin {
 
   /** Lists all topics, sorted by name. */
   async listTopics(options: AdminCallOptions = {}): Promise<readonly ListedTopic[]> {
-    checkCall('call of listTopics', options);
+    checkAdminCallOptions('call of listTopics', options);
     const request = { topics: [] };
     const { getMetadata } = MetadataService;
     const { topics } = await this.#calls.read(getMetadata, request, 'listing the topics', options);
@@ -398,8 +405,8 @@ export class Admin {
 
   /** Rejects with UNKNOWN_TOPIC_OR_PARTITION if the topic does not exist. */
   async describeTopic(topic: string, options: AdminCallOptions = {}): Promise<DescribedTopic> {
-    checkTopic(topic);
-    checkCall('call of describeTopic', options);
+    checkTopicName(topic);
+    checkAdminCallOptions('call of describeTopic', options);
     const request = { topics: [topic] };
     const what = `describing topic "${topic}"`;
     const within = await this.#calls.controlled(what, options);
@@ -416,7 +423,7 @@ export class Admin {
    * rest is what a broker last knew: brokers that are down may not be `fenced`.
    */
   async describeCluster(options: AdminCallOptions = {}): Promise<DescribedCluster> {
-    checkCall('call of describeCluster', options);
+    checkAdminCallOptions('call of describeCluster', options);
     const request = {};
     const what = 'describing the cluster';
     return await this.#calls.read(AdminService.describeCluster, request, what, options);
@@ -464,9 +471,9 @@ export class Admin {
     receipts: readonly VerifiableReceipt[],
     options: AdminCallOptions = {},
   ): Promise<readonly ReceiptCheck[]> {
-    checkCall('call of verifyReceipts', options);
+    checkAdminCallOptions('call of verifyReceipts', options);
     const within = { timeoutMs: options.timeoutMs ?? RECEIPTS_TIMEOUT_MS, signal: options.signal };
-    return verifyReceipts({ ...this.#deps, ...within }, list('receipts', receipts));
+    return verifyReceipts({ ...this.#deps, ...within }, checkedArray('receipts', receipts));
   }
 
   /**
@@ -475,8 +482,8 @@ export class Admin {
    * again with the id registers again.
    */
   async unregisterBroker(broker: number, options: AdminCallOptions = {}): Promise<void> {
-    checkBroker(broker);
-    checkCall('call of unregisterBroker', options);
+    checkBrokerId(broker);
+    checkAdminCallOptions('call of unregisterBroker', options);
     const { unregisterBroker } = AdminService;
     const what = `removing broker ${broker}`;
     const request = { brokerId: broker };
@@ -488,8 +495,8 @@ export class Admin {
    * DUPLICATE_VOTER if it has one, and with INVALID_REQUEST if it is not an observer.
    */
   async addVoter(node: number, options: AdminCallOptions = {}): Promise<void> {
-    checkNode(node);
-    checkCall('call of addVoter', options);
+    checkNodeId(node);
+    checkAdminCallOptions('call of addVoter', options);
     const request = { nodeId: node, directoryId: '' };
     await this.#calls.change(
       AdminService.addVoter,
@@ -505,8 +512,8 @@ export class Admin {
    * with VOTER_NOT_FOUND if it is not a voter, and INVALID_REQUEST if no majority would be left.
    */
   async removeVoter(node: number, options: AdminCallOptions = {}): Promise<void> {
-    checkNode(node);
-    checkCall('call of removeVoter', options);
+    checkNodeId(node);
+    checkAdminCallOptions('call of removeVoter', options);
     const what = `removing voter ${node}`;
     await this.#calls.change(
       AdminService.removeVoter,
@@ -525,15 +532,15 @@ export class Admin {
 
   /** Returns a group's members, assignment, offsets and lag. Rejects with GROUP_ID_NOT_FOUND for an unknown group. */
   async describeGroup(group: string, options: AdminCallOptions = {}): Promise<DescribedGroup> {
-    checkGroup(group);
-    checkCall('call of describeGroup', options);
+    checkGroupId(group);
+    checkAdminCallOptions('call of describeGroup', options);
     return this.#groups.describe(group, options);
   }
 
   /** Deletes a group and its committed offsets. Rejects with NON_EMPTY_GROUP while the group has members. */
   async deleteGroup(group: string, options: AdminCallOptions = {}): Promise<void> {
-    checkGroup(group);
-    checkCall('call of deleteGroup', options);
+    checkGroupId(group);
+    checkAdminCallOptions('call of deleteGroup', options);
     await this.#groups.delete(group, options);
   }
 
@@ -542,7 +549,7 @@ export class Admin {
    * otherwise it keeps processing them alongside their new owners, until it notices and rejoins.
    */
   async removeGroupMember(options: MemberRemoval): Promise<void> {
-    checkRemoval(options);
+    checkMemberRemoval(options);
     await this.#groups.removeMember(options.group, options, options);
   }
 
@@ -552,13 +559,13 @@ export class Admin {
    * Only `shiftBy` moves the partitions that it can, and returns the others with their `error`.
    */
   async resetGroupOffsets(options: OffsetReset): Promise<readonly ResetOffset[]> {
-    checkReset(options);
+    checkOffsetReset(options);
     return this.#groups.reset(options, options);
   }
 
   /** Deletes committed offsets of a group. Its consumers then start where their `from` option says. */
   async deleteGroupOffsets(options: OffsetDeletion): Promise<void> {
-    checkDeletion(options);
+    checkOffsetDeletion(options);
     await this.#groups.deleteOffsets(options.group, options.topics, options);
   }
 
@@ -566,7 +573,7 @@ export class Admin {
   async listOffsets(options: OffsetsQuery): Promise<readonly ListedOffset[]> {
     checkOffsetsQuery(options);
     const { at = 'latest', isolation = 'read_uncommitted' } = options;
-    return this.#askLeaders(options, wireTime(at), listingOf(isolation));
+    return this.#queryLeaderOffsets(options, wireTime(at), listOffsetsCall(isolation));
   }
 
   /**
@@ -577,14 +584,18 @@ export class Admin {
   async deleteRecords(options: RecordsDeletion): Promise<readonly DeletedRecords[]> {
     checkRecordsDeletion(options);
     const before = options.before === 'latest' ? ALL_RECORDS : options.before;
-    const found = await this.#askLeaders(options, LATEST_TIMESTAMP, deletionOf(before));
+    const found = await this.#queryLeaderOffsets(
+      options,
+      LATEST_TIMESTAMP,
+      deleteRecordsCall(before),
+    );
     return found.map(({ partition, offset: earliest }) => ({ partition, earliest }));
   }
 
-  async #askLeaders(
+  async #queryLeaderOffsets(
     options: AdminCallOptions & Pick<OffsetsQuery, 'topic' | 'partitions'>,
     timestampMs: number,
-    ask: AskLeader,
+    ask: LeaderOffsetsCall,
   ): Promise<readonly ListedOffset[]> {
     const { topic, timeoutMs = TIMEOUT_MS, signal } = options;
     const view = await this.#deps.metadata.waitForTopic(topic, { timeoutMs, signal });
@@ -608,7 +619,7 @@ export class Admin {
   }
 
   /** Waits until the change is in this client's metadata, so that the next call can rely on it. */
-  async #seen<Value>(
+  async #untilInMetadata<Value>(
     { signal }: AdminCallOptions,
     look: () => Value | undefined,
     what: string,
@@ -628,7 +639,7 @@ export class Admin {
         `${what}: done, but the change did not appear in the metadata in time`,
       );
     const options = { timers: ports.timers, timeoutMs: SEEN_TIMEOUT_MS, onTimeout, signal };
-    return bounded(wait, options).finally(stop);
+    return withTimeoutAndSignal(wait, options).finally(stop);
   }
 }
 

@@ -5,11 +5,11 @@ import type { Acl } from '@relevo/base/rights';
 import { BackupsService as methods } from '@relevo/rpc/gen/client/backups';
 import type * as wire from '@relevo/rpc/gen/client/backups';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
-import { checkFunction, flag, text } from '@relevo/client-connection/options';
-import { poll } from '@relevo/client-connection/waiting';
+import { checkFunction, checkedBoolean, checkedString } from '@relevo/client-connection/options';
+import { pollUntilDone } from '@relevo/client-connection/waiting';
 import { explainOldBroker } from './admin-calls.ts';
 import type { AdminCalls } from './admin-calls.ts';
-import { checkCall, checkTopic } from './admin-options.ts';
+import { checkAdminCallOptions, checkTopicName } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
 import type { Call } from './groups-admin.ts';
 
@@ -105,7 +105,7 @@ export class BackupsAdmin {
 
   /** Returns the latest restore point, current errors and each topic's size. `store` is empty if none is set up. */
   async status(options: AdminCallOptions = {}): Promise<ArchiveStatus> {
-    checkCall('call of backups.status', options);
+    checkAdminCallOptions('call of backups.status', options);
     return this.#calls
       .read(methods.describeArchive, {}, 'describing the archive', options)
       .catch(explainNoBackups);
@@ -113,14 +113,14 @@ export class BackupsAdmin {
 
   /** Lists the restore points of all clusters that use the object store, oldest first. */
   async list(options: AdminCallOptions = {}): Promise<ListedPoints> {
-    checkCall('call of backups.list', options);
+    checkAdminCallOptions('call of backups.list', options);
     return this.#call(methods.listPoints, {}, 'listing the restore points', options);
   }
 
   /** Creates a restore point with everything that was acknowledged with acks=all before the call. */
   async create(options: AdminCallOptions | PointCreationOptions = {}): Promise<RestorePoint> {
-    checkCall('call of backups.create', options, { allowPartial: true });
-    const allowPartial = flag(
+    checkAdminCallOptions('call of backups.create', options, { allowPartial: true });
+    const allowPartial = checkedBoolean(
       'allowPartial',
       'allowPartial' in options && (options.allowPartial ?? false),
     );
@@ -129,9 +129,9 @@ export class BackupsAdmin {
 
   /** Makes the cluster download and check all records of a restore point. Damage is reported in `problems`. */
   async verify(point: string, options: PointCheckOptions = {}): Promise<PointCheck> {
-    checkCall('call of backups.verify', options, { onProgress: true });
+    checkAdminCallOptions('call of backups.verify', options, { onProgress: true });
     checkFunction('onProgress', options.onProgress);
-    let request = { point: text('point', point), cursor: '' };
+    let request = { point: checkedString('point', point), cursor: '' };
     let check: PointCheck | undefined;
     do {
       const step = await this.#call(methods.verifyPoint, request, 'verifying the point', options);
@@ -156,7 +156,7 @@ export class BackupsAdmin {
     options: ClusterRestoreOptions = {},
   ): Promise<RestoredCluster> {
     checkRestore('restoreCluster', point, options, { validateOnly: true });
-    const validateOnly = flag('validateOnly', options.validateOnly ?? false);
+    const validateOnly = checkedBoolean('validateOnly', options.validateOnly ?? false);
     const what = 'restoring the cluster';
     // Find the id of the latest restore point with a dry run. Only a restore by id is safe to
     // retry.
@@ -177,10 +177,10 @@ export class BackupsAdmin {
   async restoreTopic(point: string, options: PointTopicOptions): Promise<RestoredPointTopic> {
     checkRestore('restoreTopic', point, options, { topic: true, as: true });
     const { topic, as = topic } = options;
-    checkTopic(topic);
+    checkTopicName(topic);
     // The client chooses the topic id, so that a retry after a lost answer succeeds.
     const topicId = uuidFromBytes(this.#ports.random.bytes(16));
-    const request = { point, topic, newName: text('as', as), topicId, closedContexts: [] };
+    const request = { point, topic, newName: checkedString('as', as), topicId, closedContexts: [] };
     const what = `restoring topic "${topic}"`;
     const restored = await this.#call(methods.restoreTopicAt, request, what, options);
     await this.#untilLoaded([restored], options);
@@ -189,16 +189,16 @@ export class BackupsAdmin {
 
   /** Lists this cluster's restore points that still contain a purged (permanently deleted) topic of this name. */
   async topicPoints(topic: string, options: AdminCallOptions = {}): Promise<TopicPoints> {
-    checkTopic(topic);
-    checkCall('call of backups.topicPoints', options);
+    checkTopicName(topic);
+    checkAdminCallOptions('call of backups.topicPoints', options);
     const what = `finding the restore points of topic "${topic}"`;
     return this.#call(methods.listTopicPoints, { topic }, what, options);
   }
 
   /** Removes purged topics of this name from this cluster's backups. The result warns of data that remains. */
   async eraseTopic(topic: string, options: AdminCallOptions = {}): Promise<TopicPoints> {
-    checkTopic(topic);
-    checkCall('call of backups.eraseTopic', options);
+    checkTopicName(topic);
+    checkAdminCallOptions('call of backups.eraseTopic', options);
     const what = `erasing topic "${topic}" from the store`;
     return this.#call(methods.eraseTopic, { topic }, what, options);
   }
@@ -210,14 +210,17 @@ export class BackupsAdmin {
   async reset(
     options: AdminCallOptions | ArchiveResetOptions = {},
   ): Promise<{ readonly generation: string }> {
-    checkCall('call of backups.reset', options, { acceptLoss: true });
-    const acceptLoss = flag('acceptLoss', 'acceptLoss' in options && (options.acceptLoss ?? false));
+    checkAdminCallOptions('call of backups.reset', options, { acceptLoss: true });
+    const acceptLoss = checkedBoolean(
+      'acceptLoss',
+      'acceptLoss' in options && (options.acceptLoss ?? false),
+    );
     return this.#call(methods.resetArchive, { acceptLoss }, 'resetting the archive', options);
   }
 
   /** Lists the records that `reset` would lose, because they exist only in the object store. */
   async planReset(options: AdminCallOptions = {}): Promise<readonly RemoteOnlyRecords[]> {
-    checkCall('call of backups.planReset', options);
+    checkAdminCallOptions('call of backups.planReset', options);
     return (await this.#call(methods.planReset, {}, 'planning the reset', options)).losses;
   }
 
@@ -226,7 +229,7 @@ export class BackupsAdmin {
    * cluster needs from being deleted. This scans the names of all objects.
    */
   async folders(options: AdminCallOptions = {}): Promise<readonly ClusterFolder[]> {
-    checkCall('call of backups.folders', options);
+    checkAdminCallOptions('call of backups.folders', options);
     return (await this.#call(methods.listFolders, {}, 'listing the folders', options)).folders;
   }
 
@@ -235,10 +238,10 @@ export class BackupsAdmin {
    * still need. Rejects with POLICY_VIOLATION if that cluster still seems to be running.
    */
   async release(generation: string, options: FolderReleaseOptions = {}): Promise<ReleasedFolder> {
-    checkCall('call of backups.release', options, { validateOnly: true });
+    checkAdminCallOptions('call of backups.release', options, { validateOnly: true });
     const request = {
-      generation: text('generation', generation),
-      validateOnly: flag('validateOnly', options.validateOnly ?? false),
+      generation: checkedString('generation', generation),
+      validateOnly: checkedBoolean('validateOnly', options.validateOnly ?? false),
     };
     const answer = await this.#call(
       methods.releaseFolder,
@@ -262,7 +265,7 @@ export class BackupsAdmin {
     if (options.wait === false) return;
     const names = new Set(restored.map(({ topic }) => topic));
     const partitions = restored.reduce((sum, topic) => sum + topic.partitions, 0);
-    await poll(this.#ports, options, async (within) => {
+    await pollUntilDone(this.#ports, options, async (within) => {
       const { topics, problems } = await this.status(within);
       const restoringPartitions = topics
         .filter(({ topic }) => names.has(topic))
@@ -282,8 +285,12 @@ function checkRestore(
   options: PointRestoreOptions,
   names: Readonly<Record<string, true>>,
 ): void {
-  text('point', point);
-  checkCall(`call of backups.${method}`, options, { ...names, wait: true, onProgress: true });
-  flag('wait', options.wait ?? true);
+  checkedString('point', point);
+  checkAdminCallOptions(`call of backups.${method}`, options, {
+    ...names,
+    wait: true,
+    onProgress: true,
+  });
+  checkedBoolean('wait', options.wait ?? true);
   checkFunction('onProgress', options.onProgress);
 }

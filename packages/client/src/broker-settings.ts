@@ -1,9 +1,9 @@
 /** The settings of brokers, as the SDK shows and changes them. */
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import type { Connections } from '@relevo/client-connection/connections';
-import { RelevoError, callError } from '@relevo/client-connection/errors';
-import { flag, list, text } from '@relevo/client-connection/options';
-import { checkBroker, checkCall, checkConfig } from './admin-options.ts';
+import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
+import { checkedBoolean, checkedArray, checkedString } from '@relevo/client-connection/options';
+import { checkBrokerId, checkAdminCallOptions, checkConfig } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
 import type { DescribedCluster } from './admin-results.ts';
 
@@ -45,22 +45,22 @@ export interface BrokerSetting {
 const ANSWER_MS = 10_000;
 
 export function checkSettingsQuery(options: BrokerSettingsQuery): void {
-  checkCall('call of describeBrokerSettings', options, { broker: true, names: true });
-  if (options.broker !== undefined) checkBroker(options.broker);
-  for (const name of list('names', options.names ?? [])) text('a setting', name);
+  checkAdminCallOptions('call of describeBrokerSettings', options, { broker: true, names: true });
+  if (options.broker !== undefined) checkBrokerId(options.broker);
+  for (const name of checkedArray('names', options.names ?? [])) checkedString('a setting', name);
 }
 
 export function checkSettingsChange(options: BrokerSettingsChange): void {
   const names = { broker: true, set: true, unset: true, validateOnly: true } as const;
-  checkCall('call of alterBrokerSettings', options, names);
-  if (options.broker !== undefined) checkBroker(options.broker);
+  checkAdminCallOptions('call of alterBrokerSettings', options, names);
+  if (options.broker !== undefined) checkBrokerId(options.broker);
   checkConfig('set', options.set);
-  for (const name of list('unset', options.unset ?? [])) text('a setting', name);
-  flag('validateOnly', options.validateOnly ?? false);
+  for (const name of checkedArray('unset', options.unset ?? [])) checkedString('a setting', name);
+  checkedBoolean('validateOnly', options.validateOnly ?? false);
 }
 
 /** Asks a node directly for its settings, because only the node itself knows its configuration file. */
-export async function askForSettings(
+export async function fetchBrokerSettings(
   connections: Connections,
   { brokers, voters, observers }: DescribedCluster,
   { broker, names = [], timeoutMs = ANSWER_MS }: BrokerSettingsQuery,
@@ -79,6 +79,6 @@ export async function askForSettings(
       .call(AdminService.describeBrokerSettings, request, { deadlineMs: timeoutMs });
     return settings;
   } catch (error) {
-    throw callError(`asking broker ${broker} at ${address} for its settings`, error);
+    throw toRelevoError(`asking broker ${broker} at ${address} for its settings`, error);
   }
 }

@@ -2,11 +2,11 @@
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import { BalancerService, MovesService } from '@relevo/rpc/gen/client/moves';
 import { RelevoError } from '@relevo/client-connection/errors';
-import { checkFunction, flag } from '@relevo/client-connection/options';
-import { poll } from '@relevo/client-connection/waiting';
-import { checkBroker, checkCall } from './admin-options.ts';
+import { checkFunction, checkedBoolean } from '@relevo/client-connection/options';
+import { pollUntilDone } from '@relevo/client-connection/waiting';
+import { checkBrokerId, checkAdminCallOptions } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
-import { firstStall } from './moves-admin.ts';
+import { firstStalledMoveText } from './moves-admin.ts';
 import type { ControllerCalls, MovePlan, ProgressOptions } from './moves-admin.ts';
 
 export interface StopCheck {
@@ -30,8 +30,8 @@ export class BrokersAdmin {
 
   /** Checks if the broker can stop without loss of availability. An unknown id gives BROKER_ID_NOT_REGISTERED. */
   async canStop(broker: number, options: AdminCallOptions = {}): Promise<StopCheck> {
-    checkCall('call of brokers.canStop', options);
-    const what = `asking whether broker ${checkBroker(broker)} can stop`;
+    checkAdminCallOptions('call of brokers.canStop', options);
+    const what = `asking whether broker ${checkBrokerId(broker)} can stop`;
     return this.#calls.read(BalancerService.canStop, { brokerId: broker }, what, options);
   }
 
@@ -41,8 +41,8 @@ export class BrokersAdmin {
    * Rejects with BROKER_ID_NOT_REGISTERED.
    */
   async degrade(broker: number, options: AdminCallOptions = {}): Promise<void> {
-    checkCall('call of brokers.degrade', options);
-    const what = `degrading broker ${checkBroker(broker)}`;
+    checkAdminCallOptions('call of brokers.degrade', options);
+    const what = `degrading broker ${checkBrokerId(broker)}`;
     const request = { brokerId: broker, cancel: false };
     await this.#calls.call(BalancerService.degradeBroker, request, what, options);
   }
@@ -52,8 +52,8 @@ export class BrokersAdmin {
    * had excluded it. If the broker is still slow, the controller degrades it again.
    */
   async endDegradation(broker: number, options: AdminCallOptions = {}): Promise<void> {
-    checkCall('call of brokers.endDegradation', options);
-    const what = `ending the degradation of broker ${checkBroker(broker)}`;
+    checkAdminCallOptions('call of brokers.endDegradation', options);
+    const what = `ending the degradation of broker ${checkBrokerId(broker)}`;
     const request = { brokerId: broker, cancel: true };
     await this.#calls.call(BalancerService.degradeBroker, request, what, options);
   }
@@ -63,28 +63,28 @@ export class BrokersAdmin {
    * cluster; see `waitUntilRemoved`. Safe to repeat. A rejected decommission changes nothing.
    */
   async decommission(broker: number, options: DecommissionOptions = {}): Promise<MovePlan> {
-    checkCall('call of brokers.decommission', options, { force: true });
-    const what = `decommissioning broker ${checkBroker(broker)}`;
+    checkAdminCallOptions('call of brokers.decommission', options, { force: true });
+    const what = `decommissioning broker ${checkBrokerId(broker)}`;
     const request = {
       brokerId: broker,
       cancel: false,
-      force: flag('force', options.force ?? false),
+      force: checkedBoolean('force', options.force ?? false),
     };
     return this.#calls.call(BalancerService.decommissionBroker, request, what, options);
   }
 
   /** A dry run of `decommission`. The plan's `notes` say if the controller quorum would shrink. */
   async planDecommission(broker: number, options: DecommissionOptions = {}): Promise<MovePlan> {
-    checkCall('call of brokers.planDecommission', options, { force: true });
-    const what = `decommissioning broker ${checkBroker(broker)}`;
-    const request = { brokerId: broker, force: flag('force', options.force ?? false) };
+    checkAdminCallOptions('call of brokers.planDecommission', options, { force: true });
+    const what = `decommissioning broker ${checkBrokerId(broker)}`;
+    const request = { brokerId: broker, force: checkedBoolean('force', options.force ?? false) };
     return this.#calls.call(BalancerService.planDecommission, request, what, options);
   }
 
   /** Cancels a running decommission, so that the broker stays in the cluster. */
   async cancelDecommission(broker: number, options: AdminCallOptions = {}): Promise<void> {
-    checkCall('call of brokers.cancelDecommission', options);
-    const what = `cancelling the decommission of broker ${checkBroker(broker)}`;
+    checkAdminCallOptions('call of brokers.cancelDecommission', options);
+    const what = `cancelling the decommission of broker ${checkBrokerId(broker)}`;
     const request = { brokerId: broker, cancel: true, force: false };
     await this.#calls.call(BalancerService.decommissionBroker, request, what, options);
   }
@@ -95,16 +95,16 @@ export class BrokersAdmin {
    * timeout rejects with TIMED_OUT, but does not stop the decommission.
    */
   async waitUntilRemoved(broker: number, options: ProgressOptions = {}): Promise<void> {
-    checkCall('call of brokers.waitUntilRemoved', options, { onProgress: true });
+    checkAdminCallOptions('call of brokers.waitUntilRemoved', options, { onProgress: true });
     checkFunction('onProgress', options.onProgress);
-    const what = `waiting for the removal of broker ${checkBroker(broker)}`;
+    const what = `waiting for the removal of broker ${checkBrokerId(broker)}`;
     const { ports, read } = this.#calls;
-    await poll(ports, options, async (within) => {
+    await pollUntilDone(ports, options, async (within) => {
       const listed = await read(MovesService.listMoves, { topics: [] }, what, within);
       const found = listed.decommissions.find(({ brokerId }) => brokerId === broker);
       if (found !== undefined) {
         options.onProgress?.(listed);
-        const stall = found.stalled === '' ? firstStall(listed) : `; ${found.stalled}`;
+        const stall = found.stalled === '' ? firstStalledMoveText(listed) : `; ${found.stalled}`;
         return `${what}, replicas left: ${found.replicas}${stall}`;
       }
       const { brokers, controllerId } = await read(AdminService.describeCluster, {}, what, within);

@@ -14,7 +14,7 @@ export interface ClientLogger {
 type Write = (event: string, fields?: LogFields) => void;
 
 /** A logger that adds `fields` to each line. */
-export function loggerWith(logger: ClientLogger, fields: LogFields): Logger {
+export function loggerWithFields(logger: ClientLogger, fields: LogFields): Logger {
   const isPino = 'bindings' in logger && typeof logger.bindings === 'function';
   const write = (level: Exclude<keyof ClientLogger, 'child'>): Write => {
     const plain = (event: string, more?: LogFields): void =>
@@ -28,6 +28,6 @@ export function loggerWith(logger: ClientLogger, fields: LogFields): Logger {
     info: write('info'),
     warn: write('warn'),
     error: write('error'),
-    child: (more) => loggerWith(logger, { ...fields, ...more }),
+    child: (more) => loggerWithFields(logger, { ...fields, ...more }),
   };
 }

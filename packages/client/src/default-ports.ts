@@ -10,14 +10,14 @@ import { cryptography } from '@relevo/runtime/cryptography';
 import { GrpcDialer } from '@relevo/runtime/grpc-dialer';
 import { createLogger } from '@relevo/runtime/logger';
 import type { LogLevel } from '@relevo/runtime/logger';
-import { otherProtocolAt } from '@relevo/runtime/other-protocol';
+import { detectOtherProtocol } from '@relevo/runtime/other-protocol';
 import { tlsConnect } from '@relevo/runtime/tls-connect';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { RelevoError } from '@relevo/client-connection/errors';
-import { loggerWith } from './client-logger.ts';
+import { loggerWithFields } from './client-logger.ts';
 import type { ClientLogger } from './client-logger.ts';
 import type { ConnectionSecurity } from './security/connection-options.ts';
-import { loginWith } from './security/login.ts';
+import { createLogin } from './security/login.ts';
 
 export interface ClientPortsOptions extends ConnectionSecurity {
   readonly clientId: string;
@@ -30,7 +30,7 @@ export interface ClientPortsOptions extends ConnectionSecurity {
 export function createClientPorts(options: ClientPortsOptions): ClientPorts {
   const { clientId, tls, sasl } = options;
   const base = options.logger ?? createLogger({ level: options.logLevel ?? 'info' });
-  const logger = loggerWith(base, { client: clientId });
+  const logger = loggerWithFields(base, { client: clientId });
   const ports = { clock: new SystemClock(), random: new CryptoRandom(), cryptography };
   const handshake = tls && tlsConnect({ secureContext: contextOf(tls), ...tls });
   return {
@@ -48,9 +48,9 @@ export function createClientPorts(options: ClientPortsOptions): ClientPorts {
           advice:
             'close the consumers and producers that you no longer use, or raise max.calls.per.connection',
         }),
-      login: sasl && loginWith(sasl, ports),
+      login: sasl && createLogin(sasl, ports),
     }),
-    otherProtocolAt: (address) => otherProtocolAt(address, handshake),
+    otherProtocolAt: (address) => detectOtherProtocol(address, handshake),
     logger,
     crc32c,
     codecs,

@@ -1,14 +1,14 @@
 /** Arguments of the admin calls for groups, and their checks. */
 import { RelevoError } from '@relevo/client-connection/errors';
 import {
-  checkNames,
-  flag,
-  invalid,
-  list,
-  text,
-  wholeWithin,
+  checkOptionNames,
+  checkedBoolean,
+  invalidArgument,
+  checkedArray,
+  checkedString,
+  checkedInteger,
 } from '@relevo/client-connection/options';
-import type { NamesOf } from '@relevo/client-connection/options';
+import type { OptionNames } from '@relevo/client-connection/options';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import type { AdminCallOptions } from './admin-options.ts';
 
@@ -59,59 +59,70 @@ export interface OffsetDeletion extends AdminCallOptions {
   readonly topics: readonly TopicPartitions[];
 }
 
-const CALL: NamesOf<AdminCallOptions> = { timeoutMs: true, signal: true };
-const RESET: NamesOf<OffsetReset> = { group: true, to: true, topics: true, execute: true, ...CALL };
-const REMOVAL: NamesOf<MemberRemoval> = { group: true, memberId: true, instanceId: true, ...CALL };
+const CALL: OptionNames<AdminCallOptions> = { timeoutMs: true, signal: true };
+const RESET: OptionNames<OffsetReset> = {
+  group: true,
+  to: true,
+  topics: true,
+  execute: true,
+  ...CALL,
+};
+const REMOVAL: OptionNames<MemberRemoval> = {
+  group: true,
+  memberId: true,
+  instanceId: true,
+  ...CALL,
+};
 
-export const checkGroup = (group: string): string => text('group', group);
+export const checkGroupId = (group: string): string => checkedString('group', group);
 
 export function checkGroupsQuery({ states = [], ...options }: GroupsQuery): void {
-  checkNames('call of listGroups', options, CALL);
-  for (const state of list('states', states)) text('one of states', state);
+  checkOptionNames('call of listGroups', options, CALL);
+  for (const state of checkedArray('states', states)) checkedString('one of states', state);
 }
 
-export function checkReset(options: OffsetReset): void {
-  checkNames('call of resetOffsets', options, RESET);
-  checkGroup(options.group);
+export function checkOffsetReset(options: OffsetReset): void {
+  checkOptionNames('call of resetOffsets', options, RESET);
+  checkGroupId(options.group);
   checkTopics(options.topics ?? []);
-  flag('execute', options.execute ?? false);
+  checkedBoolean('execute', options.execute ?? false);
   const { to } = options;
   if (to === 'earliest' || to === 'latest') return;
   if (typeof to !== 'object' || to === null || Object.keys(to).length !== 1) {
     const right = 'earliest, latest, { offset }, { timestamp }, { shiftBy } or { offsets }';
-    throw invalid('to', right, to);
+    throw invalidArgument('to', right, to);
   }
-  if ('offset' in to) wholeWithin('to.offset', to.offset, 0, Number.MAX_SAFE_INTEGER);
-  if ('timestamp' in to) wholeWithin('to.timestamp', to.timestamp, 0, Number.MAX_SAFE_INTEGER);
+  if ('offset' in to) checkedInteger('to.offset', to.offset, 0, Number.MAX_SAFE_INTEGER);
+  if ('timestamp' in to) checkedInteger('to.timestamp', to.timestamp, 0, Number.MAX_SAFE_INTEGER);
   if ('shiftBy' in to) {
-    wholeWithin('to.shiftBy', to.shiftBy, Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER);
+    checkedInteger('to.shiftBy', to.shiftBy, Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER);
   }
   if (!('offsets' in to)) return;
-  for (const { topic, partition, offset } of list('to.offsets', to.offsets)) {
-    text('topic', topic);
-    wholeWithin('partition', partition, 0, INT32_MAX);
-    wholeWithin('offset', offset, 0, Number.MAX_SAFE_INTEGER);
+  for (const { topic, partition, offset } of checkedArray('to.offsets', to.offsets)) {
+    checkedString('topic', topic);
+    checkedInteger('partition', partition, 0, INT32_MAX);
+    checkedInteger('offset', offset, 0, Number.MAX_SAFE_INTEGER);
   }
 }
 
-export function checkRemoval(options: MemberRemoval): void {
-  checkNames('call of removeGroupMember', options, REMOVAL);
-  checkGroup(options.group);
+export function checkMemberRemoval(options: MemberRemoval): void {
+  checkOptionNames('call of removeGroupMember', options, REMOVAL);
+  checkGroupId(options.group);
   if ((options.memberId === undefined) !== (options.instanceId === undefined)) return;
   throw new RelevoError('INVALID_ARGUMENT', 'name the member by memberId or by instanceId');
 }
 
-export function checkDeletion(options: OffsetDeletion): void {
-  checkNames('call of deleteGroupOffsets', options, { group: true, topics: true, ...CALL });
-  checkGroup(options.group);
+export function checkOffsetDeletion(options: OffsetDeletion): void {
+  checkOptionNames('call of deleteGroupOffsets', options, { group: true, topics: true, ...CALL });
+  checkGroupId(options.group);
   checkTopics(options.topics);
 }
 
 function checkTopics(topics: readonly TopicPartitions[]): void {
-  for (const { topic, partitions = [] } of list('topics', topics)) {
-    text('topic', topic);
-    for (const partition of list('partitions', partitions)) {
-      wholeWithin('one of partitions', partition, 0, INT32_MAX);
+  for (const { topic, partitions = [] } of checkedArray('topics', topics)) {
+    checkedString('topic', topic);
+    for (const partition of checkedArray('partitions', partitions)) {
+      checkedInteger('one of partitions', partition, 0, INT32_MAX);
     }
   }
 }

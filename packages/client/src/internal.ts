@@ -2,66 +2,81 @@
  * `@relevo/client/internal`: non-public exports for Relevo's own packages. They may change in any
  * release, so the streams and connector packages require the exact same version of the SDK.
  */
-export { loggerWith } from './client-logger.ts';
+export { loggerWithFields } from './client-logger.ts';
 export type { ClientPorts } from '@relevo/client-connection/client-ports';
 export { deadLetterHeaders } from './consumer/dead-letters.ts';
 export type { DeadLetter } from './consumer/dead-letters.ts';
-export { callError } from '@relevo/client-connection/errors';
+export { toRelevoError } from '@relevo/client-connection/errors';
 export { Fifo } from '@relevo/base/fifo';
 export { retrySettings } from './group/run-options.ts';
-export { ErrorStacks } from './handlers/error-stacks.ts';
+export { StackDeduplicator } from './handlers/error-stacks.ts';
 export { isUnrecoverable } from './handlers/unrecoverable-error.ts';
-export { withWait } from './health/activity.ts';
+export { withClusterWait } from './health/activity.ts';
 export type { Wait } from './health/activity.ts';
 export { CommitWait } from './health/commit-wait.ts';
-export { partOf } from './health/health-check.ts';
+export { partHealthOf } from './health/health-check.ts';
 export type { Activity } from './health/health.ts';
-export { errorKind, withProblem } from './health/failures.ts';
-export { PendingCalls, SLOW_MS, placeText, slowCall, withWork } from './health/pending-calls.ts';
-export { reportActivity } from './health/reporting.ts';
+export { errorKind, withHealthProblem } from './health/failures.ts';
+export {
+  PendingCalls,
+  SLOW_CALL_MS,
+  recordLocationText,
+  slowCallProblem,
+  withUnfinishedWork,
+} from './health/pending-calls.ts';
+export { registerActivity } from './health/reporting.ts';
 export { metricFamily } from './metric-family.ts';
-export type { Register } from './metric-family.ts';
+export type { RegisterMetrics } from './metric-family.ts';
 export {
   checkFunction,
   checkMethods,
-  checkNames,
-  flag,
-  invalid,
-  list,
-  oneOf,
-  text,
-  unknownName,
-  wholeWithin,
+  checkOptionNames,
+  checkedBoolean,
+  invalidArgument,
+  checkedArray,
+  checkedChoice,
+  checkedString,
+  unknownOptionError,
+  checkedInteger,
 } from '@relevo/client-connection/options';
-export type { NamesOf } from '@relevo/client-connection/options';
+export type { OptionNames } from '@relevo/client-connection/options';
 export { memberFactoryOf } from './processor/member-factory.ts';
-export type { OwnedPartition, Progress } from './processor/owned-partition.ts';
+export type { OwnedPartition, CommittableOffset } from './processor/owned-partition.ts';
 export type { TransactionalMember } from './processor/transactional-member.ts';
-export { keyedPartition } from './producer/partitioner.ts';
+export { partitionForKey } from './producer/partitioner.ts';
 export {
   RecordPreparer,
-  checkedRecord,
+  checkedRecordSize,
   encodeRecord,
   headerInputs,
-  roughSize,
+  estimateRecordSize,
 } from './producer/prepared-record.ts';
 export type { PreparedRecord } from './producer/prepared-record.ts';
-export { partDecoder, withoutIds } from './schemas/decoding.ts';
-export { readingsOf } from './schemas/forwarding.ts';
+export { partDecoder, withoutSchemaIdHeaders } from './schemas/decoding.ts';
+export { appliedTransformsOf } from './schemas/forwarding.ts';
 export type { Readings } from './schemas/forwarding.ts';
-export { copyReading, memberOf, noteReading, readingOf } from '@relevo/schema/json/readings';
-export type { Reading } from '@relevo/schema/json/readings';
-export { firstKeyMetadata, hasKeyForms, withNewTopicKey } from './schemas/keys.ts';
+export {
+  copyParseOrigin,
+  memberOf,
+  noteParseOrigin,
+  parseOriginOf,
+} from '@relevo/schema/json/readings';
+export type { ParseOrigin } from '@relevo/schema/json/readings';
+export {
+  firstKeySchemaMetadata,
+  hasAmbiguousKeyEncoding,
+  withCanonicalKey,
+} from './schemas/keys.ts';
 export { emitWarning } from './schemas/warnings.ts';
 export { isSchemaPending } from './schemas/registry.ts';
-export type { Registry } from './schemas/registry.ts';
+export type { SchemaRegistryClient } from './schemas/registry.ts';
 export { isTopic } from './schemas/topic.ts';
 export type { ConnectionSecurity } from './security/connection-options.ts';
-export { loginWith } from './security/login.ts';
+export { createLogin } from './security/login.ts';
 export type { Login } from './security/login.ts';
 export { readTopology } from './stored-topology.ts';
 export { loadTracing } from './tracing/load-tracing.ts';
 export type { RecordSpan, TracedRecord, Tracing } from './tracing/tracing.ts';
 export { TRANSACTION_STATES } from './transactions/transaction-admin.ts';
-export { portsOf, untilAvailable } from './until-available.ts';
+export { clientPortsOf, retryUntilAvailable } from './until-available.ts';
 export { deferred, onAbort } from '@relevo/client-connection/waiting';

@@ -3,7 +3,7 @@ import { RpcError } from '@relevo/base/ports';
 import { AdminService, describeLogDirsRequest } from '@relevo/rpc/gen/client/admin';
 import type { DescribeLogDirsResponse } from '@relevo/rpc/gen/client/admin';
 import type { Connections } from '@relevo/client-connection/connections';
-import { callError } from '@relevo/client-connection/errors';
+import { toRelevoError } from '@relevo/client-connection/errors';
 import type { RelevoError } from '@relevo/client-connection/errors';
 
 const ANSWER_MS = 5_000;
@@ -62,7 +62,7 @@ export function describeLogDirs(
         } catch (error) {
           const what = `asking broker ${id} at ${address} for the sizes of its logs`;
           const nothing = { directory: '', freeBytes: 0, sizeBytes: 0, logs: [] };
-          return { broker: id, ...nothing, error: callError(what, error) };
+          return { broker: id, ...nothing, error: toRelevoError(what, error) };
         }
       }),
   );

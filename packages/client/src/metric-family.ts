@@ -25,7 +25,7 @@ interface Value {
   readonly suffix?: string;
 }
 
-export interface Definition<Metrics> {
+export interface MetricDefinition<Metrics> {
   readonly name: string;
   readonly type: 'counter' | 'gauge' | 'histogram';
   readonly help: string;
@@ -35,15 +35,15 @@ export interface Definition<Metrics> {
 }
 
 /** Adds the metrics of `source`, such as a client, to a registry. Returns a function that removes them. */
-export type Register<Metrics> = (
+export type RegisterMetrics<Metrics> = (
   registry: MetricsRegistry,
   source: Source<Metrics>,
   labels: Labels,
 ) => () => void;
 
 export function metricFamily<Metrics>(
-  definitions: readonly Definition<Metrics>[],
-): Register<Metrics> {
+  definitions: readonly MetricDefinition<Metrics>[],
+): RegisterMetrics<Metrics> {
   const registrations = new WeakMap<
     MetricsRegistry,
     { sources: Map<Source<Metrics>, Labels>; metrics: readonly object[] }
@@ -66,7 +66,7 @@ export function metricFamily<Metrics>(
 
 /** What a registry of prom-client expects of a metric. */
 function metricOf<Metrics>(
-  { name, type, help, read, aggregator = 'sum' }: Definition<Metrics>,
+  { name, type, help, read, aggregator = 'sum' }: MetricDefinition<Metrics>,
   sources: Map<Source<Metrics>, Labels>,
 ): object {
   const metric = {

@@ -2,23 +2,28 @@
 import { assert } from '@relevo/base/assert';
 import { RpcError } from '@relevo/base/ports';
 import type { Method } from '@relevo/base/ports';
-import { waitOut } from '@relevo/domain/passing-states';
+import { retryWhileTransient } from '@relevo/domain/passing-states';
 import * as wire from '@relevo/rpc/gen/client/mirrors';
 import { CallFailure } from '@relevo/client-connection/any-broker';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import type { Connections } from '@relevo/client-connection/connections';
 import {
   RelevoError,
-  callError,
+  toRelevoError,
   callbackError,
   isRetriable,
 } from '@relevo/client-connection/errors';
 import type { Metadata } from '@relevo/client-connection/metadata';
-import { checkFunction, checkNames, text } from '@relevo/client-connection/options';
-import { bounded, deferred, poll, sleepUnlessAborted } from '@relevo/client-connection/waiting';
+import { checkFunction, checkOptionNames, checkedString } from '@relevo/client-connection/options';
+import {
+  withTimeoutAndSignal,
+  deferred,
+  pollUntilDone,
+  sleepUnlessAborted,
+} from '@relevo/client-connection/waiting';
 import { TIMEOUT_MS, explainOldBroker } from './admin-calls.ts';
 import type { AdminCalls } from './admin-calls.ts';
-import { checkCall } from './admin-options.ts';
+import { checkAdminCallOptions } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
 
 type WithTls<Part> = Partial<Omit<Part, 'tls'>> & {
@@ -101,14 +106,14 @@ export class MirrorsAdmin {
 
   /** Describes all mirrors, without their partitions. */
   async list(options: AdminCallOptions = {}): Promise<readonly wire.MirrorStatus[]> {
-    checkCall('call of mirrors.list', options);
+    checkAdminCallOptions('call of mirrors.list', options);
     return this.#describe('', 'listing the mirrors', options);
   }
 
   async status(name: string, options: AdminCallOptions = {}): Promise<wire.MirrorStatus> {
-    checkCall('call of mirrors.status', options);
+    checkAdminCallOptions('call of mirrors.status', options);
     const [status] = await this.#describe(
-      text('name', name),
+      checkedString('name', name),
       `describing mirror "${name}"`,
       options,
     );
@@ -118,8 +123,8 @@ export class MirrorsAdmin {
 
   /** Like `status`, but first waits for transient problems to pass. Use it to judge a mirror's health. */
   async settledStatus(name: string, options: AdminCallOptions = {}): Promise<wire.MirrorStatus> {
-    checkCall('call of mirrors.settledStatus', options);
-    return this.#waitOut(
+    checkAdminCallOptions('call of mirrors.settledStatus', options);
+    return this.#retryWhileTransient(
       options,
       () => this.status(name, options),
       ({ problems, topics }) => [...problems, ...topics.map(({ problem }) => problem)],
@@ -135,7 +140,7 @@ export class MirrorsAdmin {
     options: Watched<wire.VerifyMirrorRequest, wire.VerifiedPartition> = {},
   ): Promise<readonly wire.VerifiedPartition[]> {
     const request = requestOf('verify', name, options, { topics: [] }, { onProgress: true });
-    return this.#waitOut(options, () => this.#verify(request, options));
+    return this.#retryWhileTransient(options, () => this.#verify(request, options));
   }
 
   async #verify(
@@ -152,7 +157,7 @@ export class MirrorsAdmin {
       const found = one
         ? ` has found a difference (${one.topic}-${one.partition}: ${one.difference}), and then failed`
         : '';
-      throw callError(`verifying mirror "${name}"${found}`, error);
+      throw toRelevoError(`verifying mirror "${name}"${found}`, error);
     }
   }
 
@@ -173,7 +178,9 @@ export class MirrorsAdmin {
     const { address } = await metadata.anyBroker
       .attempt(methods.describeMirrors, { name }, probe)
       .catch((thrown: unknown) =>
-        explainNoMirrors(callError(what, thrown instanceof CallFailure ? thrown.error : thrown)),
+        explainNoMirrors(
+          toRelevoError(what, thrown instanceof CallFailure ? thrown.error : thrown),
+        ),
       );
     const end = deferred<RpcError | undefined>();
     const onSilence = (): void =>
@@ -194,7 +201,12 @@ export class MirrorsAdmin {
     });
     const onTimeout = (): Error =>
       new RelevoError('TIMED_OUT', `${what} took over ${timeoutMs} ms`);
-    return bounded(end, { timers: ports.timers, timeoutMs, onTimeout, signal }).finally(() => {
+    return withTimeoutAndSignal(end, {
+      timers: ports.timers,
+      timeoutMs,
+      onTimeout,
+      signal,
+    }).finally(() => {
       stream.cancel(new RpcError('CANCELLED', 'the caller has left'));
       silence.cancel();
     });
@@ -213,7 +225,7 @@ export class MirrorsAdmin {
       `promoting mirror "${name}"`,
       options,
     );
-    return request.execute ? this.#carriedOut(name, plan, options) : plan;
+    return request.execute ? this.#untilWritable(name, plan, options) : plan;
   }
 
   /**
@@ -233,7 +245,7 @@ export class MirrorsAdmin {
       `switching mirror "${name}"`,
       options,
     );
-    return request.execute && !request.cancel ? this.#carriedOut(name, plan, options) : plan;
+    return request.execute && !request.cancel ? this.#untilWritable(name, plan, options) : plan;
   }
 
   /**
@@ -258,7 +270,7 @@ export class MirrorsAdmin {
     );
     if (!request.execute) return plan;
     let topics: readonly wire.MirroredTopicStatus[] = [];
-    await poll(this.#deps.ports, options, async (within) => {
+    await pollUntilDone(this.#deps.ports, options, async (within) => {
       const status = await this.status(name, within);
       options.onProgress?.(status);
       ({ topics } = status);
@@ -319,7 +331,7 @@ export class MirrorsAdmin {
     options: AdminCallOptions,
   ): Promise<Response> {
     const within = { ...options, timeoutMs: options.timeoutMs ?? WORK_MS };
-    return this.#waitOut(
+    return this.#retryWhileTransient(
       options,
       () => this.#calls.call(method, request, what, within, WORK_MS),
       (answer) => ('blockers' in answer ? answer.blockers : []),
@@ -327,7 +339,7 @@ export class MirrorsAdmin {
   }
 
   /** Repeats a call while it reports transient problems. Every mirror call is safe to repeat. */
-  #waitOut<Result>(
+  #retryWhileTransient<Result>(
     { timeoutMs = Infinity, signal }: AdminCallOptions,
     attempt: () => Promise<Result>,
     problemsOf: (result: Result) => readonly string[] = () => [],
@@ -336,7 +348,7 @@ export class MirrorsAdmin {
     const sleep = (delayMs: number): Promise<void> =>
       sleepUnlessAborted(ports.timers, delayMs, signal);
     // Retry for at most half of the timeout, to leave time for the last attempt.
-    return waitOut(
+    return retryWhileTransient(
       ports,
       { waitMs: Math.min(PASSING_MS, timeoutMs / 2), sleep, problemsOf },
       attempt,
@@ -363,7 +375,7 @@ export class MirrorsAdmin {
   }
 
   /** Waits until the topics being promoted are writable. Returns `plan`, plus the warnings that arose meanwhile. */
-  async #carriedOut(
+  async #untilWritable(
     name: string,
     plan: wire.MirrorPlan,
     options: Watched<object, wire.MirrorStatus>,
@@ -383,7 +395,7 @@ export class MirrorsAdmin {
   ): Promise<readonly wire.MirroredTopicStatus[]> {
     const wanted = new Set(names);
     let topics: readonly wire.MirroredTopicStatus[] = [];
-    await poll(this.#deps.ports, options, async (within) => {
+    await pollUntilDone(this.#deps.ports, options, async (within) => {
       const status = await this.status(name, within);
       topics = status.topics.filter((topic) => wanted.has(topic.name));
       options.onProgress?.({ ...status, topics });
@@ -419,10 +431,13 @@ function requestOf<Fields extends object>(
   defaults: Fields,
   more = {},
 ): Fields & { name: string } {
-  checkCall(`call of mirrors.${method}`, options, { ...namesOf(defaults), ...more });
+  checkAdminCallOptions(`call of mirrors.${method}`, options, { ...namesOf(defaults), ...more });
   const { timeoutMs: _timeoutMs, signal: _signal, onProgress, ...fields } = options;
   checkFunction('onProgress', onProgress);
-  return { ...filled(`call of mirrors.${method}`, defaults, fields), name: text('name', name) };
+  return {
+    ...filled(`call of mirrors.${method}`, defaults, fields),
+    name: checkedString('name', name),
+  };
 }
 
 function definitionOf(definition: MirrorDefinition): wire.MirrorDefinition {
@@ -444,7 +459,7 @@ function definitionOf(definition: MirrorDefinition): wire.MirrorDefinition {
 
 /** Merges `given` into `defaults`, checking the types. Errors never show a value, because it may be a password. */
 function filled<Fields extends object>(what: string, defaults: Fields, given: object): Fields {
-  checkNames(what, given, namesOf(defaults));
+  checkOptionNames(what, given, namesOf(defaults));
   const entries = Object.entries(given).filter(([, value]) => value !== undefined);
   for (const [field, value] of entries) {
     const type = typeOf(Reflect.get(defaults, field) ?? {});

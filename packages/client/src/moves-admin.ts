@@ -6,15 +6,15 @@ import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { RelevoError, brokerError } from '@relevo/client-connection/errors';
 import {
   checkFunction,
-  checkNames,
-  flag,
-  invalid,
-  list,
-  wholeWithin,
+  checkOptionNames,
+  checkedBoolean,
+  invalidArgument,
+  checkedArray,
+  checkedInteger,
 } from '@relevo/client-connection/options';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
-import { poll } from '@relevo/client-connection/waiting';
-import { checkCall, checkNumbers, checkTopic } from './admin-options.ts';
+import { pollUntilDone } from '@relevo/client-connection/waiting';
+import { checkAdminCallOptions, checkNumbers, checkTopicName } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
 import type { Call } from './groups-admin.ts';
 
@@ -98,14 +98,19 @@ export class MovesAdmin {
   async start(options: NewMoves): Promise<void> {
     const names = { partitions: true, keepReplicationFactor: true } as const;
     const bytesPerSecond = checkThrottled('call of moves.start', options, names);
-    const partitions = list('partitions', options.partitions).map((target) => {
-      checkNames('move', target, { topic: true, partition: true, replicas: true });
+    const partitions = checkedArray('partitions', options.partitions).map((target) => {
+      checkOptionNames('move', target, { topic: true, partition: true, replicas: true });
       const { replicas } = target;
       checkNumbers('replicas', replicas);
       if (replicas.length > 0) return { ...checkedPartition(target), replicas };
-      throw invalid('replicas', 'at least one broker', replicas, ': moves.cancel ends a move');
+      throw invalidArgument(
+        'replicas',
+        'at least one broker',
+        replicas,
+        ': moves.cancel ends a move',
+      );
     });
-    const keep = flag('keepReplicationFactor', options.keepReplicationFactor ?? false);
+    const keep = checkedBoolean('keepReplicationFactor', options.keepReplicationFactor ?? false);
     const request = { partitions, bytesPerSecond, keepReplicationFactor: keep };
     const answer = await this.#calls.call(
       MovesService.alterMoves,
@@ -118,8 +123,8 @@ export class MovesAdmin {
 
   /** Cancels the reassignment of these partitions. Resolves to the partitions that were being reassigned. */
   async cancel(options: MovesCancellation): Promise<readonly TopicPartition[]> {
-    checkCall('call of moves.cancel', options, { partitions: true });
-    const partitions = list('partitions', options.partitions).map((each) => ({
+    checkAdminCallOptions('call of moves.cancel', options, { partitions: true });
+    const partitions = checkedArray('partitions', options.partitions).map((each) => ({
       ...checkedPartition(each),
       replicas: [],
     }));
@@ -142,9 +147,14 @@ export class MovesAdmin {
     const names = { topic: true, replicationFactor: true, force: true } as const;
     const bytesPerSecond = checkThrottled('call of moves.setReplicationFactor', options, names);
     const { topic, replicationFactor, force = false } = options;
-    checkTopic(topic);
-    wholeWithin('replicationFactor', replicationFactor, 1, INT32_MAX);
-    const request = { topic, replicationFactor, force: flag('force', force), bytesPerSecond };
+    checkTopicName(topic);
+    checkedInteger('replicationFactor', replicationFactor, 1, INT32_MAX);
+    const request = {
+      topic,
+      replicationFactor,
+      force: checkedBoolean('force', force),
+      bytesPerSecond,
+    };
     const what = `changing the replication factor of topic "${topic}"`;
     return this.#calls.call(MovesService.setReplicationFactor, request, what, options);
   }
@@ -153,7 +163,7 @@ export class MovesAdmin {
   async rebalance(options: RebalanceOptions = {}): Promise<MovePlan> {
     const bytesPerSecond = checkThrottled('call of moves.rebalance', options, { execute: true });
     const request = {
-      execute: flag('execute', options.execute ?? false),
+      execute: checkedBoolean('execute', options.execute ?? false),
       bytesPerSecond,
       cancel: false,
     };
@@ -163,7 +173,7 @@ export class MovesAdmin {
 
   /** Cancels the balancer's current replica moves. With `balancer.mode=auto`, it may start new ones; see `notes`. */
   async cancelRebalance(options: AdminCallOptions = {}): Promise<Pick<MovePlan, 'notes'>> {
-    checkCall('call of moves.cancelRebalance', options);
+    checkAdminCallOptions('call of moves.cancelRebalance', options);
     const request = { execute: false, bytesPerSecond: 0, cancel: true };
     const what = 'cancelling the rebalance';
     const { notes } = await this.#calls.call(BalancerService.rebalance, request, what, options);
@@ -172,9 +182,9 @@ export class MovesAdmin {
 
   /** The running moves with their progress, those that wait for their turn, and the brokers that are being decommissioned. */
   async list(options: MovesQuery = {}): Promise<ListedMoves> {
-    checkCall('call of moves.list', options, { topics: true });
+    checkAdminCallOptions('call of moves.list', options, { topics: true });
     const { topics = [] } = options;
-    for (const topic of list('topics', topics)) checkTopic(topic);
+    for (const topic of checkedArray('topics', topics)) checkTopicName(topic);
     return this.#calls.read(MovesService.listMoves, { topics }, 'listing the moves', options);
   }
 
@@ -184,22 +194,22 @@ export class MovesAdmin {
    * rejects with TIMED_OUT, but does not stop the moves.
    */
   async wait(options: MovesWait = {}): Promise<void> {
-    checkCall('call of moves.wait', options, { topics: true, onProgress: true });
+    checkAdminCallOptions('call of moves.wait', options, { topics: true, onProgress: true });
     const { topics = [], onProgress } = options;
     checkFunction('onProgress', onProgress);
-    await poll(this.#calls.ports, options, async (within) => {
+    await pollUntilDone(this.#calls.ports, options, async (within) => {
       const listed = await this.list({ topics, ...within });
       const { moves, waiting, rebalancing, decommissions } = listed;
       const hasMore = topics.length === 0 && (rebalancing || waiting + decommissions.length > 0);
       if (moves.length === 0 && !hasMore) return undefined;
       onProgress?.(listed);
-      return `waiting for moves (${moves.length} running, ${waiting} not begun)${firstStall(listed)}`;
+      return `waiting for moves (${moves.length} running, ${waiting} not begun)${firstStalledMoveText(listed)}`;
     });
   }
 }
 
 /** Describes the first stalled move, as the end of an error message. It is empty if all moves make progress. */
-export function firstStall({ moves }: ListedMoves): string {
+export function firstStalledMoveText({ moves }: ListedMoves): string {
   const move = moves.find(({ stalled }) => stalled !== '');
   return move === undefined ? '' : `; ${move.topic}-${move.partition} is stalled: ${move.stalled}`;
 }
@@ -210,16 +220,19 @@ function checkThrottled(
   options: ThrottledOptions,
   names: Readonly<Record<string, true>>,
 ): number {
-  checkCall(what, options, { ...names, bytesPerSecond: true });
-  return wholeWithin('bytesPerSecond', options.bytesPerSecond ?? 0, 0, Number.MAX_SAFE_INTEGER);
+  checkAdminCallOptions(what, options, { ...names, bytesPerSecond: true });
+  return checkedInteger('bytesPerSecond', options.bytesPerSecond ?? 0, 0, Number.MAX_SAFE_INTEGER);
 }
 
 function checkedPartition(given: TopicPartition): TopicPartition {
   if (typeof given !== 'object' || given === null) {
-    throw invalid('one of partitions', 'an object with topic and partition', given);
+    throw invalidArgument('one of partitions', 'an object with topic and partition', given);
   }
-  checkTopic(given.topic);
-  return { topic: given.topic, partition: wholeWithin('partition', given.partition, 0, INT32_MAX) };
+  checkTopicName(given.topic);
+  return {
+    topic: given.topic,
+    partition: checkedInteger('partition', given.partition, 0, INT32_MAX),
+  };
 }
 
 function checkResults(results: readonly wire.MoveResult[]): void {

@@ -2,8 +2,8 @@
 import { MQTT_PAGE_DEFAULT, MQTT_PAGE_MAX } from '@relevo/domain/mqtt-clients';
 import type { MqttClient, MqttClientDetails, MqttClientList } from '@relevo/domain/mqtt-clients';
 import { MqttAdminService } from '@relevo/rpc/gen/client/mqtt';
-import { text, wholeWithin } from '@relevo/client-connection/options';
-import { checkCall } from './admin-options.ts';
+import { checkedString, checkedInteger } from '@relevo/client-connection/options';
+import { checkAdminCallOptions } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
 import type { ControllerCalls } from './moves-admin.ts';
 
@@ -26,11 +26,15 @@ export class MqttAdmin {
 
   /** One page of clients, sorted by id. */
   async clients(options: MqttClientsQuery = {}): Promise<MqttClientList> {
-    checkCall('call of mqtt.clients', options, { search: true, after: true, limit: true });
+    checkAdminCallOptions('call of mqtt.clients', options, {
+      search: true,
+      after: true,
+      limit: true,
+    });
     const { search = '', after = '', limit = MQTT_PAGE_DEFAULT } = options;
-    if (search !== '') text('search', search);
-    if (after !== '') text('after', after);
-    wholeWithin('limit', limit, 1, MQTT_PAGE_MAX);
+    if (search !== '') checkedString('search', search);
+    if (after !== '') checkedString('after', after);
+    checkedInteger('limit', limit, 1, MQTT_PAGE_MAX);
     const list = await this.#calls.read(
       MqttAdminService.listMqttClients,
       { search, after, limit },
@@ -42,8 +46,8 @@ export class MqttAdmin {
 
   /** Rejects with RESOURCE_NOT_FOUND if the cluster does not know the client, or has forgotten it. */
   async describe(clientId: string, options: AdminCallOptions = {}): Promise<MqttClientDetails> {
-    checkCall('call of mqtt.describe', options);
-    const what = `describing the MQTT client ${JSON.stringify(text('clientId', clientId))}`;
+    checkAdminCallOptions('call of mqtt.describe', options);
+    const what = `describing the MQTT client ${JSON.stringify(checkedString('clientId', clientId))}`;
     const { client, ...session } = await this.#calls.read(
       MqttAdminService.describeMqttClient,
       { clientId },
@@ -58,8 +62,8 @@ export class MqttAdmin {
    * and any user may take its id. A connection is closed within a second. Rejects like `describe`.
    */
   async delete(clientId: string, options: AdminCallOptions = {}): Promise<void> {
-    checkCall('call of mqtt.delete', options);
-    const what = `deleting the session of the MQTT client ${JSON.stringify(text('clientId', clientId))}`;
+    checkAdminCallOptions('call of mqtt.delete', options);
+    const what = `deleting the session of the MQTT client ${JSON.stringify(checkedString('clientId', clientId))}`;
     await this.#calls.call(MqttAdminService.deleteMqttSession, { clientId }, what, options);
   }
 }

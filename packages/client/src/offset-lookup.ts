@@ -9,12 +9,17 @@ import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import { FetchService, listedOffset } from '@relevo/rpc/gen/client/fetch';
 import type { ListOffsetsPartition, ListedOffset } from '@relevo/rpc/gen/client/fetch';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
-import { whyNoLeader } from '@relevo/client-connection/cluster-view';
+import { explainNoLeader } from '@relevo/client-connection/cluster-view';
 import type { PartitionView } from '@relevo/client-connection/cluster-view';
 import type { Connections } from '@relevo/client-connection/connections';
 import { RpcError } from '@relevo/base/ports';
 import type { Channel } from '@relevo/base/ports';
-import { RelevoError, brokerError, callError, isRetriable } from '@relevo/client-connection/errors';
+import {
+  RelevoError,
+  brokerError,
+  toRelevoError,
+  isRetriable,
+} from '@relevo/client-connection/errors';
 import type { RelevoErrorCode } from '@relevo/client-connection/errors';
 import { CONTROLLER_WAIT_MS } from '@relevo/client-connection/metadata';
 import type { Metadata } from '@relevo/client-connection/metadata';
@@ -50,28 +55,28 @@ export interface OffsetLookupOptions {
   readonly signal?: AbortSignal | undefined;
   /** Whether to give up after 5 s if there is no active controller, as no new leader can be elected without one. */
   readonly needsController?: boolean;
-  /** Sends the request to one leader. Make it with `listingOf` or `deletionOf`. */
-  readonly ask: AskLeader;
+  /** Sends the request to one leader. Make it with `listOffsetsCall` or `deleteRecordsCall`. */
+  readonly ask: LeaderOffsetsCall;
   /** Called for each failed query, after each attempt. */
   readonly onRefused?: (query: OffsetQuery, code: ErrorCode, message: string) => void;
 }
 
 /** Sends one ListOffsets or DeleteRecords request to a leader, and returns an offset for each partition. */
-export type AskLeader = (
+export type LeaderOffsetsCall = (
   channel: Channel,
   partitions: readonly ListOffsetsPartition[],
   deadlineMs: number,
 ) => Promise<readonly ListedOffset[]>;
 
 /** Lists the offsets that a reader with this isolation sees. */
-export const listingOf =
-  (isolation: Isolation): AskLeader =>
+export const listOffsetsCall =
+  (isolation: Isolation): LeaderOffsetsCall =>
   async (channel, partitions, deadlineMs) => {
     const request = { partitions, isolation: wireIsolation(isolation) };
     return (await channel.call(FetchService.listOffsets, request, { deadlineMs })).partitions;
   };
 
-export interface LookupDeps {
+export interface OffsetLookupDeps {
   readonly ports: ClientPorts;
   readonly metadata: Metadata;
   readonly connections: Connections;
@@ -79,7 +84,7 @@ export interface LookupDeps {
 
 /** Calls `onFound` for each answered query. Rejects with a RelevoError on a permanent failure or a timeout. */
 export async function lookUpOffsets(
-  deps: LookupDeps,
+  deps: OffsetLookupDeps,
   queries: readonly OffsetQuery[],
   options: OffsetLookupOptions,
   onFound: (query: OffsetQuery, found: FoundOffset) => void,
@@ -124,7 +129,7 @@ export async function lookUpOffsets(
     open = [...leaderless, ...rounds.flatMap((round) => round.open)];
     for (const query of leaderless) {
       const view = metadata.view.partition(query.topicId, query.partition);
-      const why = view === undefined ? 'the partition is not known yet' : whyNoLeader(view);
+      const why = view === undefined ? 'the partition is not known yet' : explainNoLeader(view);
       options.onRefused?.(query, 'LEADER_NOT_AVAILABLE', why);
       last = `${query.name}: ${why}`;
     }
@@ -172,11 +177,11 @@ interface Asked {
   readonly address: string;
   readonly group: readonly LedQuery[];
   readonly attemptMs: number;
-  readonly ask: AskLeader;
+  readonly ask: LeaderOffsetsCall;
 }
 
 async function askLeader(
-  deps: LookupDeps,
+  deps: OffsetLookupDeps,
   { address, group, attemptMs, ask }: Asked,
   onFound: (query: OffsetQuery, found: FoundOffset) => void,
 ): Promise<Round> {
@@ -190,7 +195,7 @@ async function askLeader(
   try {
     answers = await ask(deps.connections.channel(address), partitions, attemptMs);
   } catch (error) {
-    if (!isRetriable(error)) throw callError('listing offsets', error);
+    if (!isRetriable(error)) throw toRelevoError('listing offsets', error);
     return { open: group.map(({ query }) => query), error };
   }
   const open: OffsetQuery[] = [];
@@ -222,7 +227,7 @@ const isTimeout = (error: unknown): boolean =>
   error instanceof RpcError && error.code === undefined && error.status === 'DEADLINE_EXCEEDED';
 
 /** Describes why a read-only call failed. It avoids the usual timeout text, which warns of a possible effect. */
-export const whyNotRead = (error: unknown): string =>
+export const explainReadFailure = (error: unknown): string =>
   isTimeout(error) ? 'the broker did not answer in time' : messageOf(error);
 
 const isBrokerCode = (code: RelevoErrorCode): code is ErrorCode => code in ERRORS;
@@ -236,18 +241,18 @@ const namesOf = (queries: readonly OffsetQuery[]): string =>
 const timedOut = (open: readonly OffsetQuery[], timeoutMs: number, last: unknown): RelevoError =>
   new RelevoError(
     'TIMED_OUT',
-    `could not look up ${namesOf(open)} within ${timeoutMs} ms; last error: ${whyNotRead(last)}`,
+    `could not look up ${namesOf(open)} within ${timeoutMs} ms; last error: ${explainReadFailure(last)}`,
     { cause: last },
   );
 
-export const queryOf = (
+export const offsetQueryOf = (
   { name, topicId, partition }: Omit<OffsetQuery, 'timestampMs'>,
   timestampMs: number,
 ): OffsetQuery => ({ name, topicId, partition, timestampMs });
 
 /** Deletes the records below `before` (-1: all). The answers have the offsets of the first records that are left. */
-export const deletionOf =
-  (before: number): AskLeader =>
+export const deleteRecordsCall =
+  (before: number): LeaderOffsetsCall =>
   async (channel, asked, deadlineMs) => {
     const partitions = asked.map(({ topicId, partition }) => ({ topicId, partition, before }));
     // Give the broker 80% of the deadline, to leave time for its response.

@@ -1,9 +1,9 @@
 /** Tracks the open consumers and workers of a client, to close them, report their health and warn of leaks. */
 import type { Logger } from '@relevo/base/ports';
 import type { RelevoError } from '@relevo/client-connection/errors';
-import { stoppedBy } from './health/failures.ts';
+import { stoppedReaderProblem } from './health/failures.ts';
 import type { Activity, HealthProblem } from './health/health.ts';
-import type { EndReport } from './health/reporting.ts';
+import type { UnregisterActivity } from './health/reporting.ts';
 
 interface Reader {
   close(): Promise<void>;
@@ -71,7 +71,7 @@ export class OpenReaders {
   }
 
   /** Adds a library's reader to `activities`, until the returned function is called. */
-  report(name: string, activity: () => Activity): EndReport {
+  report(name: string, activity: () => Activity): UnregisterActivity {
     const entry = { name, activity };
     this.#reported.add(entry);
     this.#failures.delete(name);
@@ -95,7 +95,8 @@ export class OpenReaders {
   }
 
   #keepFailure(name: string, error: RelevoError): void {
-    if (this.#failures.size < FAILURES_KEPT_MAX) this.#failures.set(name, stoppedBy(error));
+    if (this.#failures.size < FAILURES_KEPT_MAX)
+      this.#failures.set(name, stoppedReaderProblem(error));
   }
 
   /** Closes all group consumers and queue workers. One whose for-await loop is busy may finish closing later. */

@@ -1,14 +1,14 @@
 /** The metrics of clients, for a registry of prom-client. */
 import type { ClientMetrics } from './figures.ts';
 import { metricFamily } from './metric-family.ts';
-import type { Definition, Register } from './metric-family.ts';
+import type { MetricDefinition, RegisterMetrics } from './metric-family.ts';
 
 const single =
-  (read: (metrics: ClientMetrics) => number): Definition<ClientMetrics>['read'] =>
+  (read: (metrics: ClientMetrics) => number): MetricDefinition<ClientMetrics>['read'] =>
   (metrics) => [{ value: read(metrics) }];
 
 /** The Prometheus metrics of a client. Keep the list in docs/reference/sdk.md in step. */
-const DEFINITIONS: readonly Definition<ClientMetrics>[] = [
+const DEFINITIONS: readonly MetricDefinition<ClientMetrics>[] = [
   {
     name: 'relevo_client_connected',
     type: 'gauge',
@@ -113,4 +113,4 @@ const DEFINITIONS: readonly Definition<ClientMetrics>[] = [
   },
 ];
 
-export const register: Register<ClientMetrics> = metricFamily(DEFINITIONS);
+export const registerClientMetrics: RegisterMetrics<ClientMetrics> = metricFamily(DEFINITIONS);

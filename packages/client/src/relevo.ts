@@ -8,15 +8,15 @@ import { Metadata } from '@relevo/client-connection/metadata';
 import {
   DAY_MS,
   checkMethods,
-  checkNames,
-  flag,
-  invalid,
-  list,
-  oneOf,
-  text,
-  within,
+  checkOptionNames,
+  checkedBoolean,
+  invalidArgument,
+  checkedArray,
+  checkedChoice,
+  checkedString,
+  checkedNumber,
 } from '@relevo/client-connection/options';
-import type { NamesOf } from '@relevo/client-connection/options';
+import type { OptionNames } from '@relevo/client-connection/options';
 import { Admin } from './admin.ts';
 import type { ClientLogger } from './client-logger.ts';
 import { Consumer } from './consumer/consumer.ts';
@@ -29,7 +29,7 @@ import type { ClientMetrics } from './figures.ts';
 import { HealthCheck } from './health/health-check.ts';
 import type { Activity, Health, HealthOptions } from './health/health.ts';
 import type { MetricsRegistry } from './metric-family.ts';
-import { setActivityReport } from './health/reporting.ts';
+import { setActivityRegistrar } from './health/reporting.ts';
 import { OpenReaders } from './open-readers.ts';
 import type { ReaderLabel } from './open-readers.ts';
 import { setMemberFactory } from './processor/member-factory.ts';
@@ -45,8 +45,8 @@ import { Producer } from './producer/producer.ts';
 import type { ProducerDeps } from './producer/producer.ts';
 import type { ProducerOptions } from './producer/producer-options.ts';
 import { Producers } from './producer/producers.ts';
-import { isList } from './producer/send-all.ts';
-import { register } from './prometheus.ts';
+import { isReadonlyArray } from './producer/send-all.ts';
+import { registerClientMetrics } from './prometheus.ts';
 import { Queue } from './queue/queue.ts';
 import type { QueueOptions } from './queue/queue-options.ts';
 import type { DecoderOf } from './schemas/decoding.ts';
@@ -58,7 +58,7 @@ import type {
   TopicsQueue,
 } from './schemas/several-topics.ts';
 import type { Topic, TopicKey, TopicValue } from './schemas/topic.ts';
-import { withNames } from './schemas/typed-options.ts';
+import { withTopicNames } from './schemas/typed-options.ts';
 import type {
   TypedConsumerOptions,
   TypedGroupOptions,
@@ -72,7 +72,7 @@ import { Shutdown } from './shutdown.ts';
 import type { CloseOptions, CloseReport } from './shutdown.ts';
 import { loadTracing } from './tracing/load-tracing.ts';
 import type { TracedRecord, Tracing } from './tracing/tracing.ts';
-import { setPorts } from './until-available.ts';
+import { setClientPorts } from './until-available.ts';
 
 export interface RelevoOptions extends SecurityOptions {
   /**
@@ -121,7 +121,7 @@ const CONNECT_TIMEOUT_MS = 10_000;
 const ATTEMPT_MS_MIN = 5_000;
 const ATTEMPT_MS_MAX = 30_000;
 const CLIENT_ID = /^[\w.:/-]{1,100}$/;
-const NAMES: NamesOf<RelevoOptions> = {
+const NAMES: OptionNames<RelevoOptions> = {
   bootstrap: true,
   brokers: true,
   connectTimeoutMs: true,
@@ -166,7 +166,7 @@ export class Relevo {
     this.#tracing = tracing;
     this.#producers = new Producers(ports);
     this.#readers = new OpenReaders(ports.logger);
-    setActivityReport(this, (name, activity) => this.#readers.report(name, activity));
+    setActivityRegistrar(this, (name, activity) => this.#readers.report(name, activity));
     this.#shutdown = new Shutdown({
       ports,
       readers: this.#readers,
@@ -181,7 +181,7 @@ export class Relevo {
       shutdown: this.#shutdown,
     });
     this.admin = new Admin({ ports, metadata, connections });
-    setPorts(this, ports);
+    setClientPorts(this, ports);
     setMemberFactory(this, (options) => {
       const deps = this.#consumerDeps(() => member('an instance of group', options));
       return new TransactionalMember(options, { ...deps, admin: this.admin });
@@ -281,7 +281,7 @@ export class Relevo {
   ): Consumer<Key, Value>;
   consumer<Key, Value>(given: object): Consumer<Key, Value> | GroupConsumer<Key, Value> {
     type Options = ConsumerOptions<Key, Value> | GroupConsumerOptions<Key, Value>;
-    const [options, decoderOf] = withNames<Options>(given, this.#deps());
+    const [options, decoderOf] = withTopicNames<Options>(given, this.#deps());
     const deps = { ...this.#consumerDeps(() => labelOf(options)), decoderOf };
     return isOfGroup(options) ? new GroupConsumer(options, deps) : new Consumer(options, deps);
   }
@@ -312,7 +312,7 @@ export class Relevo {
     options: ProcessorOptions<Key, Value, OutKey, OutValue>,
   ): Processor;
   processor(given: object): Processor {
-    const [options, typed] = withNames<GivenOptions>(given, this.#deps());
+    const [options, typed] = withTopicNames<GivenOptions>(given, this.#deps());
     // Keep records raw, with a `decode` function attached, because a dead letter needs the raw
     // bytes.
     const decoderOf: DecoderOf<object> | undefined =
@@ -341,7 +341,7 @@ export class Relevo {
   ): Queue<Key, Value>;
   queue<Key, Value>(given: object): Queue<Key, Value> {
     this.#checkOpen();
-    const [options, decoderOf] = withNames<QueueOptions<Key, Value>>(given, this.#deps());
+    const [options, decoderOf] = withTopicNames<QueueOptions<Key, Value>>(given, this.#deps());
     const queue: Queue<Key, Value> = new Queue(options, {
       ...this.#deps(),
       queues: this.admin.queues,
@@ -361,10 +361,10 @@ export class Relevo {
     records: TracedRecord | readonly TracedRecord[],
     work: () => Result | PromiseLike<Result>,
   ): Promise<Result> {
-    const all = isList(records) ? records : [records];
+    const all = isReadonlyArray(records) ? records : [records];
     if (!all.every((record) => Array.isArray(record?.headers)))
-      throw invalid('records', 'a consumed record, or an array of them', records);
-    if (typeof work !== 'function') throw invalid('work', 'a function', work);
+      throw invalidArgument('records', 'a consumed record, or an array of them', records);
+    if (typeof work !== 'function') throw invalidArgument('work', 'a function', work);
     return this.#tracing === undefined ? work() : this.#tracing.process(all, work);
   }
 
@@ -401,7 +401,7 @@ export class Relevo {
    */
   registerMetrics(registry: MetricsRegistry): void {
     this.#checkOpen();
-    this.#unregister.push(register(registry, this, { client_id: this.clientId }));
+    this.#unregister.push(registerClientMetrics(registry, this, { client_id: this.clientId }));
   }
 
   /**
@@ -505,8 +505,8 @@ function addressesIn({ bootstrap, brokers }: RelevoOptions): readonly string[] {
   }
   const name = brokers === undefined ? 'bootstrap' : 'brokers';
   const given = bootstrap ?? brokers ?? [];
-  const addresses = (typeof given === 'string' ? given.split(',') : list(name, given)).map(
-    (address) => text('a broker', address).trim(),
+  const addresses = (typeof given === 'string' ? given.split(',') : checkedArray(name, given)).map(
+    (address) => checkedString('a broker', address).trim(),
   );
   const wrong = addresses.find((address) => (parseHostPort(address)?.port ?? 0) === 0);
   if (addresses.length > 0 && wrong === undefined) return addresses;
@@ -524,19 +524,19 @@ function checkedOptions(options: RelevoOptions): {
   readonly waitForBrokers: boolean;
   readonly clientId: string;
 } {
-  checkNames('client', options, NAMES);
+  checkOptionNames('client', options, NAMES);
   const brokers = addressesIn(options);
   const { connectTimeoutMs = CONNECT_TIMEOUT_MS, waitForBrokers = false } = options;
   const { clientId = 'relevo', logLevel = 'info' } = options;
   if (typeof clientId !== 'string' || !CLIENT_ID.test(clientId)) {
-    throw invalid('clientId', '1 to 100 letters, digits and . _ : / -', clientId);
+    throw invalidArgument('clientId', '1 to 100 letters, digits and . _ : / -', clientId);
   }
-  oneOf('logLevel', logLevel, ['debug', 'info', 'warn', 'error', 'silent']);
+  checkedChoice('logLevel', logLevel, ['debug', 'info', 'warn', 'error', 'silent']);
   checkMethods('logger', options.logger, ['debug', 'info', 'warn', 'error']);
   checkMethods('signal', options.signal, ['addEventListener', 'removeEventListener']);
-  if (connectTimeoutMs !== Infinity) within('connectTimeoutMs', connectTimeoutMs, 1, DAY_MS);
-  flag('waitForBrokers', waitForBrokers);
-  flag('tracing', options.tracing ?? false);
+  if (connectTimeoutMs !== Infinity) checkedNumber('connectTimeoutMs', connectTimeoutMs, 1, DAY_MS);
+  checkedBoolean('waitForBrokers', waitForBrokers);
+  checkedBoolean('tracing', options.tracing ?? false);
   const connectMs = Math.min(Math.max(connectTimeoutMs, ATTEMPT_MS_MIN), ATTEMPT_MS_MAX);
   return { brokers, connectTimeoutMs, connectMs, waitForBrokers, clientId };
 }

@@ -1,20 +1,26 @@
 /** Schedules, by which the cluster writes a record at planned times: `producer.schedule` and `admin.schedules`. */
 import { utf8Encode } from '@relevo/base/bytes';
-import { timingWarning, withWarning } from '@relevo/domain/mistaken-timing';
+import { timingWarning, withTimingWarning } from '@relevo/domain/mistaken-timing';
 import { CATCH_UPS, TICK_HEADERS } from '@relevo/domain/schedules';
 import type { CatchUp, Schedule, Timing } from '@relevo/domain/schedules';
 import type { FieldInput } from '@relevo/record/batch-builder';
 import { SchedulesService } from '@relevo/rpc/gen/client/schedules';
 import { RelevoError } from '@relevo/client-connection/errors';
-import { DAY_MS, checkNames, oneOf, text, wholeWithin } from '@relevo/client-connection/options';
+import {
+  DAY_MS,
+  checkOptionNames,
+  checkedChoice,
+  checkedString,
+  checkedInteger,
+} from '@relevo/client-connection/options';
 import { AdminCalls, explainOldBroker } from './admin-calls.ts';
-import { checkCall } from './admin-options.ts';
+import { checkAdminCallOptions } from './admin-options.ts';
 import type { AdminCallOptions } from './admin-options.ts';
 import { stringHeaders } from './headers.ts';
 import type { ControllerCalls } from './moves-admin.ts';
 import type { AnyRecord, PreparedRecord } from './producer/prepared-record.ts';
-import { registryOf } from './schemas/registry.ts';
-import type { RegistryDeps } from './schemas/registry.ts';
+import { schemaRegistryOf } from './schemas/registry.ts';
+import type { SchemaRegistryClientDeps } from './schemas/registry.ts';
 
 export interface ScheduleOptions extends Timing, AdminCallOptions {
   /** Identifies the schedule within its topic: 1 to 200 letters, digits and `. _ : -`. */
@@ -32,13 +38,18 @@ export function tickOf(
 }
 
 export async function declareSchedule<Key, Value>(
-  deps: RegistryDeps,
+  deps: SchemaRegistryClientDeps,
   input: AnyRecord<Key, Value>,
   options: ScheduleOptions,
   prepare: () => PreparedRecord,
 ): Promise<Pick<Schedule, 'nextMs'>> {
-  checkNames('scheduled record', input, { topic: true, key: true, value: true, headers: true });
-  checkCall('schedule', options, {
+  checkOptionNames('scheduled record', input, {
+    topic: true,
+    key: true,
+    value: true,
+    headers: true,
+  });
+  checkAdminCallOptions('schedule', options, {
     name: true,
     everyMs: true,
     cron: true,
@@ -46,15 +57,15 @@ export async function declareSchedule<Key, Value>(
     catchUp: true,
   });
   const { name, everyMs, cron, timeZone, catchUp = 'latest', ...call } = options;
-  const what = `declaring schedule "${text('name', name)}"`;
-  if (everyMs !== undefined) wholeWithin('everyMs', everyMs, 1_000, 366 * DAY_MS);
-  if (cron !== undefined) text('cron', cron);
-  if (timeZone !== undefined) text('timeZone', timeZone);
-  oneOf('catchUp', catchUp, CATCH_UPS);
+  const what = `declaring schedule "${checkedString('name', name)}"`;
+  if (everyMs !== undefined) checkedInteger('everyMs', everyMs, 1_000, 366 * DAY_MS);
+  if (cron !== undefined) checkedString('cron', cron);
+  if (timeZone !== undefined) checkedString('timeZone', timeZone);
+  checkedChoice('catchUp', catchUp, CATCH_UPS);
   const record = prepare();
   if (record.choose !== undefined)
     throw new RelevoError('INVALID_ARGUMENT', `${what}: use a producer without a partitioner`);
-  const registry = registryOf(deps);
+  const registry = schemaRegistryOf(deps);
   while (record.definition && !registry.writeIds(record, record.definition))
     await registry.register(record.definition, call);
   const request = {
@@ -89,11 +100,11 @@ export class SchedulesAdmin {
   async list(
     options: AdminCallOptions & { readonly topic?: string | undefined } = {},
   ): Promise<readonly Schedule[]> {
-    checkCall('call of schedules.list', options, { topic: true });
-    const topic = options.topic === undefined ? '' : text('topic', options.topic);
+    checkAdminCallOptions('call of schedules.list', options, { topic: true });
+    const topic = options.topic === undefined ? '' : checkedString('topic', options.topic);
     const method = SchedulesService.listSchedules;
     const { schedules } = await this.#calls.read(method, { topic }, 'listing schedules', options);
-    return (schedules as readonly Schedule[]).map(withWarning);
+    return (schedules as readonly Schedule[]).map(withTimingWarning);
   }
 
   /** Resolves to false if the schedule was gone already. A tick that is being written may still arrive. */
@@ -101,8 +112,11 @@ export class SchedulesAdmin {
     schedule: Pick<Schedule, 'topic' | 'name'>,
     options: AdminCallOptions = {},
   ): Promise<boolean> {
-    checkCall('call of schedules.remove', options);
-    const request = { topic: text('topic', schedule?.topic), name: text('name', schedule.name) };
+    checkAdminCallOptions('call of schedules.remove', options);
+    const request = {
+      topic: checkedString('topic', schedule?.topic),
+      name: checkedString('name', schedule.name),
+    };
     const what = `removing schedule "${request.name}"`;
     return (await this.#calls.call(SchedulesService.removeSchedule, request, what, options))
       .removed;

@@ -3,7 +3,12 @@
  * then connections. If `close` is called several times, the earliest deadline applies.
  */
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
-import { DAY_MS, checkMethods, checkNames, within } from '@relevo/client-connection/options';
+import {
+  DAY_MS,
+  checkMethods,
+  checkOptionNames,
+  checkedNumber,
+} from '@relevo/client-connection/options';
 import { isDoneBefore, onAbort } from '@relevo/client-connection/waiting';
 import { CLOSE_TIMEOUT_MS } from './close-deadline.ts';
 import type { CloseDeadline } from './close-deadline.ts';
@@ -71,11 +76,11 @@ export class Shutdown {
   }
 
   async closeWithin(options: CloseOptions): Promise<CloseReport> {
-    checkNames('call of close', options, { timeoutMs: true, signal: true });
+    checkOptionNames('call of close', options, { timeoutMs: true, signal: true });
     const { timeoutMs = Infinity, signal } = options;
     checkMethods('signal', signal, ['addEventListener', 'removeEventListener']);
     if (timeoutMs !== Infinity) {
-      within('timeoutMs', timeoutMs, 0, DAY_MS);
+      checkedNumber('timeoutMs', timeoutMs, 0, DAY_MS);
       this.#after(Math.max(timeoutMs - LEAVE_MS, timeoutMs / 2), () => this.#giveUp());
       this.#after(timeoutMs, () => this.#passed.abort());
     }
@@ -96,7 +101,7 @@ export class Shutdown {
     this.#after(WARN_AFTER_MS, () =>
       ports.logger.warn(
         'closing still waits: check for a handler that hangs, or a loop that was dropped without return(); close({ timeoutMs }) limits the wait',
-        { waitsFor: this.#working(), unsent: producers.unsent() },
+        { waitsFor: this.#unfinishedParts(), unsent: producers.unsent() },
       ),
     );
     // Close group members first, because their running handlers may still use other consumers.
@@ -113,13 +118,13 @@ export class Shutdown {
 
   #giveUp(): void {
     if (this.deadline.near.aborted) return;
-    this.#unfinished = this.#working();
+    this.#unfinished = this.#unfinishedParts();
     this.#near.abort();
     void this.#deps.producers.endTransactions(0);
     void this.#deps.producers.flush();
   }
 
-  #working(): string[] {
+  #unfinishedParts(): string[] {
     const { readers, producers } = this.#deps;
     const names = readers.members.map(({ name }) => name);
     return [...new Set(names), ...(producers.hasTransactions ? ['a transaction'] : [])];

@@ -4,7 +4,7 @@ import type { Timers } from '@relevo/base/ports';
 /** After running handlers for this long without a break, the client yields to the event loop for network I/O. */
 const TURN_MS = 4;
 
-export class Turns {
+export class TimeSlicer {
   readonly #timers: Timers;
   readonly #onNext: () => void;
   #startMs: number | undefined;
@@ -16,7 +16,7 @@ export class Turns {
   }
 
   /** Whether handlers have used up their time slice. If so, start none until the event loop has run (`onNext`). */
-  isOver(nowMs: number): boolean {
+  isSliceUsedUp(nowMs: number): boolean {
     return nowMs - (this.#startMs ?? nowMs) > TURN_MS;
   }
 

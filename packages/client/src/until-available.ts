@@ -6,12 +6,12 @@ import { sleepUnlessAborted } from '@relevo/client-connection/waiting';
 const PORTS = Symbol.for('relevo.ports');
 const RETRY_MS = 1_000;
 
-export function setPorts(client: object, value: ClientPorts): void {
+export function setClientPorts(client: object, value: ClientPorts): void {
   Object.defineProperty(client, PORTS, { value });
 }
 
 /** Returns the clock, timers and other I/O of a client that was created by `Relevo.connect`. */
-export const portsOf = (client: object): ClientPorts => Reflect.get(client, PORTS);
+export const clientPortsOf = (client: object): ClientPorts => Reflect.get(client, PORTS);
 
 interface Waiting {
   readonly signal: AbortSignal | undefined;
@@ -20,7 +20,7 @@ interface Waiting {
 }
 
 /** Retries `work` after transient errors, which it logs. Resolves to undefined if the signal is aborted. */
-export async function untilAvailable<Result>(
+export async function retryUntilAvailable<Result>(
   client: object,
   { signal, logger }: Waiting,
   work: () => Promise<Result>,

@@ -5,7 +5,7 @@ import { BatchBuilder } from '@relevo/record/batch-builder';
 import { COMPRESSION_TYPES } from '@relevo/record/compression';
 import { crc32c } from '@relevo/record/crc32c';
 import { codecs } from '@relevo/runtime/compression';
-import { compacted } from '@relevo/simulation/compaction';
+import { compactBatches } from '@relevo/simulation/compaction';
 import type { World } from '@relevo/simulation/world';
 import type { ModelCluster } from './model-cluster.ts';
 import { failure, onOrders, take } from './support.ts';
@@ -451,7 +451,7 @@ describe('a changing cluster', () => {
       fill(cluster, 60);
       const { batches } = cluster.partition('orders', 0);
       const keeps = (offset: number): boolean => offset % 25 === 3;
-      batches.push(...compacted(batches.splice(0), keeps));
+      batches.push(...compactBatches(batches.splice(0), keeps));
       // The batches from 10 to 19 and from 30 to 49 are gone.
       expect(batches).toHaveLength(3);
       for (let offset = 0; offset < 60; offset++) {

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import type { BrokerId, LeaderEpoch, PartitionEpoch } from '@relevo/base/ids';
 import type { Clock, Random } from '@relevo/base/ports';
 import type { TopicView } from '@relevo/client-connection/cluster-view';
-import { STICKY_MAX_MS, StickyPartition } from '../src/producer/partitioner.ts';
+import { STICKY_MAX_MS, StickyPartitioner } from '../src/producer/partitioner.ts';
 
 const BATCH_BYTES = 1_000;
 
@@ -40,12 +40,12 @@ function topic(leaders: readonly number[]): TopicView {
 }
 
 function sticky(partitions: number): {
-  readonly choice: StickyPartition;
+  readonly choice: StickyPartitioner;
   readonly pass: (ms: number) => void;
 } {
   let nowMs = 0;
   const clock: Clock = { monotonicMs: () => nowMs, wallMs: () => nowMs };
-  const choice = new StickyPartition({ random: new Draws(partitions), clock }, BATCH_BYTES);
+  const choice = new StickyPartitioner({ random: new Draws(partitions), clock }, BATCH_BYTES);
   return { choice, pass: (ms) => (nowMs += ms) };
 }
 

@@ -2,7 +2,7 @@
 import type { LogFields, Ports } from '@relevo/base/ports';
 import { Relevo } from '@relevo/client';
 import type { ClientLogger, ConnectionStatus, RelevoOptions } from '@relevo/client';
-import { loggerWith } from '../src/client-logger.ts';
+import { loggerWithFields } from '../src/client-logger.ts';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import { World } from '@relevo/simulation/world';
 import { describe, expect, test } from 'vitest';
@@ -42,7 +42,7 @@ function scenario(run: (scene: Scene) => Promise<void>, seed = 8): () => Promise
       const connect = async (options: Partial<RelevoOptions> = {}): Promise<Relevo> => {
         const app = world.process(`app-${clients++}`);
         const ports = await new Promise<Ports>((resolve) => app.boot(resolve));
-        const logger = loggerWith(recorder(lines), {});
+        const logger = loggerWithFields(recorder(lines), {});
         const all = { ...ports, codecs: simulatedCodecs, logger };
         return Relevo.over(all, { brokers: cluster.addresses, ...options });
       };
@@ -243,8 +243,8 @@ describe('a logger of the application', () => {
       calls.push(args);
     };
     const plain = { debug: write, info: write, warn: write, error: write };
-    loggerWith(plain, { client: 'a' }).warn('lost', { forMs: 1 });
-    loggerWith({ ...plain, bindings: () => ({}) } as ClientLogger, { client: 'b' })
+    loggerWithFields(plain, { client: 'a' }).warn('lost', { forMs: 1 });
+    loggerWithFields({ ...plain, bindings: () => ({}) } as ClientLogger, { client: 'b' })
       .child({ more: 2 })
       .info('back');
     expect(calls).toEqual([

@@ -15,7 +15,7 @@ import {
 } from '@opentelemetry/sdk-trace-base';
 import type { ReadableSpan } from '@opentelemetry/sdk-trace-base';
 import { Relevo, stringHeaders } from '@relevo/client';
-import { contextIn } from '../src/tracing/trace-headers.ts';
+import { extractTraceContext } from '../src/tracing/trace-headers.ts';
 import { startCluster } from '@relevo/testing';
 import { afterEach, beforeEach, expect, onTestFinished, test } from 'vitest';
 
@@ -193,5 +193,5 @@ test.each([
   [PARENT.toUpperCase(), undefined],
   ['\xff', undefined],
 ])('the traceparent %s names the span %s', (text, spanId) => {
-  expect(contextIn([['traceparent', Buffer.from(text, 'latin1')]])?.spanId).toBe(spanId);
+  expect(extractTraceContext([['traceparent', Buffer.from(text, 'latin1')]])?.spanId).toBe(spanId);
 });

@@ -2,7 +2,7 @@
 import type { ClientLogger } from '@relevo/client';
 import type { SinkRecord } from './connector.ts';
 import { RefusedError } from './errors.ts';
-import { UNAVAILABLE, isUnavailable } from './unavailable.ts';
+import { UNAVAILABLE, isToastPlaceholder } from './unavailable.ts';
 import { decode, isObject, jsonOf } from './values.ts';
 
 export { UNAVAILABLE };
@@ -67,8 +67,8 @@ export function changeOf(
 
 /** Drops the fields that hold Debezium's "unavailable" placeholder, even if a transform removed the envelope. */
 function availablePartOf(fields: Fields): Pick<Change, 'row' | 'isPartial'> {
-  if (!Object.values(fields).some(isUnavailable)) return { row: fields };
-  const available = Object.entries(fields).filter(([, field]) => !isUnavailable(field));
+  if (!Object.values(fields).some(isToastPlaceholder)) return { row: fields };
+  const available = Object.entries(fields).filter(([, field]) => !isToastPlaceholder(field));
   return { row: Object.fromEntries(available), isPartial: true };
 }
 

@@ -10,10 +10,16 @@ import type { Data } from './pipeline/user-code.ts';
 import { bufferOf, textOf } from './values.ts';
 import { readPositions } from './read-positions.ts';
 import { readTopic } from './read-topic.ts';
-import { STANDING_BY, hiddenWarning, inspect, lookUp, review } from './targets/review.ts';
-import { Converter } from './worker/conversion.ts';
+import {
+  STANDBY_MESSAGE,
+  unreadableStatusWarning,
+  inspectDatabase,
+  readPipelineState,
+  reviewTargets,
+} from './targets/review.ts';
+import { RecordConverter } from './worker/conversion.ts';
 import { SourceEncoder } from './worker/schemas.ts';
-import { completed } from './worker/source-output.ts';
+import { withRecordDefaults } from './worker/source-output.ts';
 import { Transformer } from './worker/transformer.ts';
 
 const STEP_MS = 60_000;
@@ -40,10 +46,10 @@ export async function checkPipeline(
   pipeline: Pipeline,
   { sample: count = 3 }: { readonly sample?: number } = {},
 ): Promise<Checked> {
-  const check = new Check(relevo, pipeline);
+  const check = new PipelineCheck(relevo, pipeline);
   const isReached = await check.step(async (signal) => {
     const found = await (pipeline.direction === 'source'
-      ? pipeline.connector.check?.(signal, await check.positions(signal))
+      ? pipeline.connector.check?.(signal, await check.readSourcePositions(signal))
       : pipeline.connector.check?.(signal));
     if (found === undefined) check.note('warning', `${pipeline.kind} has no check of its own`);
     for (const each of found ?? [])
@@ -51,21 +57,21 @@ export async function checkPipeline(
       else check.note('warning', each.warning);
     return true;
   });
-  await check.step((signal) => check.targets(isReached === true, signal));
+  await check.step((signal) => check.compareTargets(isReached === true, signal));
   if (count > 0 && isReached)
     await check.step((signal) =>
       pipeline.direction === 'sink'
         ? check.sampleSink(pipeline, count, signal)
         : check.sampleSource(pipeline, count, signal),
     );
-  const missingRights = await check.step(() => check.rights());
+  const missingRights = await check.step(() => check.findMissingRights());
   await check.step(async () => pipeline.connector.close?.());
   const { findings, sample } = check;
   const ok = findings.every(({ level }) => level !== 'failed');
   return { ok, findings, sample, ...(missingRights && { missingRights }) };
 }
 
-class Check {
+class PipelineCheck {
   readonly findings: Checked['findings'][number][] = [];
   readonly sample: Checked['sample'][number][] = [];
   readonly #relevo: Relevo;
@@ -90,7 +96,7 @@ class Check {
   }
 
   /** Reads the source's committed positions. A failure is only a warning, so the rest of the check still runs. */
-  async positions(signal: AbortSignal): Promise<Map<string, unknown> | undefined> {
+  async readSourcePositions(signal: AbortSignal): Promise<Map<string, unknown> | undefined> {
     const { id } = this.#pipeline;
     try {
       if (!(await this.#topics()).has(id + POSITIONS_SUFFIX)) return new Map();
@@ -104,18 +110,18 @@ class Check {
   }
 
   /** Compares the targets with those of the positions. If they cannot be looked up, that is only a warning. */
-  async targets(isReached: boolean, signal: AbortSignal): Promise<void> {
+  async compareTargets(isReached: boolean, signal: AbortSignal): Promise<void> {
     const pipeline = this.#pipeline;
-    const known = await lookUp(this.#relevo, pipeline, signal).catch((error: unknown) =>
+    const known = await readPipelineState(this.#relevo, pipeline, signal).catch((error: unknown) =>
       this.note('warning', `its targets were not checked: ${pipeline.logger.describe(error)}`),
     );
     if (known === undefined) return;
-    const found = isReached ? await inspect(pipeline, signal) : undefined;
-    const { refusal, warning, mustStandBy } = review(pipeline, known, found);
+    const found = isReached ? await inspectDatabase(pipeline, signal) : undefined;
+    const { refusal, warning, mustStandBy } = reviewTargets(pipeline, known, found);
     if (refusal !== undefined) return this.note('failed', refusal);
     if (warning !== undefined) this.note('warning', warning);
-    if (mustStandBy) this.note('warning', STANDING_BY);
-    if (known.isHidden) this.note('warning', hiddenWarning(pipeline));
+    if (mustStandBy) this.note('warning', STANDBY_MESSAGE);
+    if (known.isHidden) this.note('warning', unreadableStatusWarning(pipeline));
   }
 
   async sampleSource(pipeline: SourcePipeline, count: number, signal: AbortSignal): Promise<void> {
@@ -123,7 +129,7 @@ class Check {
     const results = [];
     for (const record of (await connector.sample?.(count, signal)) ?? []) {
       try {
-        const given = completed(pipeline, record, Date.now());
+        const given = withRecordDefaults(pipeline, record, Date.now());
         const result = transformer === undefined ? given : await transformer.run(given);
         if (result === undefined) this.note('ok', 'the transform drops a record');
         else if (isTopicName(result.topic)) results.push(result);
@@ -152,7 +158,7 @@ class Check {
       return pipeline.connector.convert(record);
     };
     const watched = { ...pipeline, connector: { ...pipeline.connector, convert } };
-    const converter = new Converter(this.#relevo, watched, signal);
+    const converter = new RecordConverter(this.#relevo, watched, signal);
     for (const record of records) {
       const noted = this.findings.length;
       const rows = await converter.convert([record], (_, error) => this.#refused(error));
@@ -166,7 +172,7 @@ class Check {
   }
 
   /** Finds the permissions that the pipeline needs in Relevo, but that its user does not have. */
-  async rights(): Promise<Checked['missingRights']> {
+  async findMissingRights(): Promise<Checked['missingRights']> {
     const pipeline = this.#pipeline;
     const { id, deadLetterTopic } = pipeline;
     const existing = await this.#topics();

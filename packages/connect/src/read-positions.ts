@@ -2,7 +2,7 @@
 import type { Relevo } from '@relevo/client';
 import { POSITIONS_SUFFIX } from '@relevo/domain/pipeline-status';
 import { readTopic } from './read-topic.ts';
-import { unlessMissing } from './status.ts';
+import { undefinedIfNotFound } from './status.ts';
 import { SourcePositions } from './worker/source-positions.ts';
 
 export async function readPositions(
@@ -15,7 +15,7 @@ export async function readPositions(
     for await (const records of readTopic(relevo, pipelineId + POSITIONS_SUFFIX, signal))
       for (const record of records) positions.apply(record);
   } catch (error) {
-    unlessMissing(error);
+    undefinedIfNotFound(error);
   }
   return positions.all();
 }

@@ -1,6 +1,6 @@
 /** Reads a topic or an offset range directly, without joining a consumer group. */
 import type { Relevo } from '@relevo/client';
-import { checkPosition, idsOf } from '@relevo/domain/timeline';
+import { checkPosition, timelineIdsOf } from '@relevo/domain/timeline';
 import type { DeliveredRange, SinkRecord } from './connector.ts';
 
 /** Reads all records that the topic has now. */
@@ -9,7 +9,8 @@ export async function* readTopic(
   topic: string,
   signal: AbortSignal,
 ): AsyncIterable<readonly SinkRecord[]> {
-  for (const range of await rangesOf(relevo, topic)) yield* readRange(relevo, range, signal);
+  for (const range of await partitionRangesOf(relevo, topic))
+    yield* readRange(relevo, range, signal);
 }
 
 export async function* readRange(
@@ -23,13 +24,16 @@ export async function* readRange(
   signal.throwIfAborted();
 }
 
-export async function rangesOf({ admin }: Relevo, topic: string): Promise<DeliveredRange[]> {
+export async function partitionRangesOf(
+  { admin }: Relevo,
+  topic: string,
+): Promise<DeliveredRange[]> {
   const history = await admin.describeTopic(topic);
   const starts = await admin.listOffsets({ topic, at: 'earliest' });
   return (await admin.listOffsets({ topic })).map(({ partition, offset: until }) => {
     const from = starts.find((start) => start.partition === partition)?.offset ?? 0;
     const timelineEnds = new Map<string, number>();
-    for (const id of idsOf(history)) {
+    for (const id of timelineIdsOf(history)) {
       const checked = checkPosition(history, { id, partition, offset: Infinity });
       timelineEnds.set(id, checked.kind === 'forked' ? checked.resumeAt : Infinity);
     }

@@ -1,13 +1,13 @@
 /** Deletes a pipeline's stored progress, so that it starts over. The data that it has already written is kept. */
 import type { Relevo } from '@relevo/client';
 import { GROUP_SUFFIX, POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
-import { idsOf } from '@relevo/domain/timeline';
+import { timelineIdsOf } from '@relevo/domain/timeline';
 import { FatalError, isFatal } from './errors.ts';
 import type { Pipeline, SinkPipeline } from './pipeline/pipeline.ts';
 import { readPositions } from './read-positions.ts';
-import { unlessMissing } from './status.ts';
-import { inspect, lookUp } from './targets/review.ts';
-import { databaseOf, targetedOf } from './targets/pipeline-targets.ts';
+import { undefinedIfNotFound } from './status.ts';
+import { inspectDatabase, readPipelineState } from './targets/review.ts';
+import { databaseOf, builtInTargetsOf } from './targets/pipeline-targets.ts';
 import type { ResetPlan } from './targets/targets.ts';
 
 const LOOK_UP_MS = 60_000;
@@ -31,15 +31,15 @@ export async function resetPipeline(
   const group = id + GROUP_SUFFIX;
   const topics = [...(direction === 'source' ? [id + POSITIONS_SUFFIX] : []), id + STATUS_SUFFIX];
   try {
-    const described = await admin.describeGroup(group).catch(unlessMissing);
+    const described = await admin.describeGroup(group).catch(undefinedIfNotFound);
     if (described !== undefined && described.members.length > 0)
       throw new Error(`stop its workers first; "relevo group describe ${group}" shows them`);
     const plan = await planOf(relevo, pipeline, dropUnrecorded);
     if (execute) {
       // Delete the group first, because that fails if a worker has just joined.
-      await admin.deleteGroup(group).catch(unlessMissing);
+      await admin.deleteGroup(group).catch(undefinedIfNotFound);
       await plan.execute();
-      for (const topic of topics) await admin.deleteTopic(topic).catch(unlessMissing);
+      for (const topic of topics) await admin.deleteTopic(topic).catch(undefinedIfNotFound);
     }
     return [`group ${group}`, ...plan.deletes, ...topics.map((topic) => `topic ${topic}`)];
   } catch (error) {
@@ -57,7 +57,7 @@ async function planOf(
 ): Promise<ResetPlan> {
   const { id, kind, connector } = pipeline;
   const signal = AbortSignal.timeout(LOOK_UP_MS);
-  const targeted = targetedOf(pipeline);
+  const targeted = builtInTargetsOf(pipeline);
   const deletes = connector.reset === undefined ? [] : [`the positions of ${id} in ${kind}`];
   if (targeted?.planReset !== undefined) {
     const positions = await readPositions(relevo, id, signal);
@@ -78,16 +78,16 @@ async function requireOwnOffsets(
   pipeline: SinkPipeline,
   signal: AbortSignal,
 ): Promise<void> {
-  const found = await inspect(pipeline, signal).catch((error: unknown) => {
+  const found = await inspectDatabase(pipeline, signal).catch((error: unknown) => {
     // A sink whose table is gone can be reset. A missing right fails the deletion too.
     if (!isFatal(error)) throw error;
   });
   if (!found || found.topicIds.length === 0) return;
-  const { binding } = await lookUp(relevo, pipeline, signal);
+  const { binding } = await readPipelineState(relevo, pipeline, signal);
   if (binding?.database?.id === found.id) return;
   for (const topic of pipeline.topics) {
-    const history = await relevo.admin.describeTopic(topic).catch(unlessMissing);
-    if (history && idsOf(history).some((each) => found.topicIds.includes(each))) return;
+    const history = await relevo.admin.describeTopic(topic).catch(undefinedIfNotFound);
+    if (history && timelineIdsOf(history).some((each) => found.topicIds.includes(each))) return;
   }
   throw new Error(
     'its offsets in the database are for topics that this cluster does not have, so they may belong to a pipeline of another cluster. Check the cluster and the database. If no pipeline needs them, add --drop-unrecorded',

@@ -12,13 +12,13 @@ export async function describePipeline(relevo: Relevo, id: string): Promise<Pipe
     for await (const records of readTopic(relevo, id + STATUS_SUFFIX, AbortSignal.timeout(60_000)))
       for (const { key, value } of records) latest.set(String(key), String(value));
   } catch (error) {
-    unlessMissing(error);
+    undefinedIfNotFound(error);
   }
-  const group = await relevo.admin.describeGroup(id + GROUP_SUFFIX).catch(unlessMissing);
+  const group = await relevo.admin.describeGroup(id + GROUP_SUFFIX).catch(undefinedIfNotFound);
   return pipelineStatus(id, latest.values(), group);
 }
 
-export function unlessMissing(error: unknown): undefined {
+export function undefinedIfNotFound(error: unknown): undefined {
   const code = error instanceof RelevoError && error.code;
   if (code !== 'UNKNOWN_TOPIC_OR_PARTITION' && code !== 'GROUP_ID_NOT_FOUND') throw error;
 }

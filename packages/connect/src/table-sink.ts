@@ -8,12 +8,12 @@ import { z } from 'zod';
 import type { Change, OnTruncate } from './changes.ts';
 import type { Sink, SinkPartition, SinkWriter } from './connector.ts';
 import { RefusedError } from './errors.ts';
-import { duration } from './pipeline/settings.ts';
+import { durationSetting } from './pipeline/settings.ts';
 
-export const ON_TRUNCATE: z.ZodType<OnTruncate> = z
+export const ON_TRUNCATE_SETTING: z.ZodType<OnTruncate> = z
   .enum(['refuse', 'apply', 'ignore'])
   .default('refuse');
-export const CONFLICT_TIMEOUT: z.ZodType<number> = duration.default(15_000);
+export const CONFLICT_TIMEOUT_SETTING: z.ZodType<number> = durationSetting.default(15_000);
 
 /** A row breaks a constraint because another row exists or is missing. Later records may resolve that. */
 export class ConflictError extends RefusedError {}

@@ -10,10 +10,10 @@ const FOR_HSTORE = JSON.stringify({ [UNAVAILABLE]: UNAVAILABLE });
 const FOR_UUID_ARRAY = 'b68a35a7-17ad-35b3-af2a-ae46edb4545a';
 
 /** Whether a field holds the placeholder for an omitted TOAST value. Its form depends on the column's type. */
-export function isUnavailable(field: unknown): boolean {
+export function isToastPlaceholder(field: unknown): boolean {
   if (typeof field === 'string')
     return field === UNAVAILABLE || field === FOR_BYTEA || field === FOR_HSTORE;
   if (!Array.isArray(field)) return isObject(field) && field[UNAVAILABLE] === UNAVAILABLE;
-  if (field.length === 1) return field[0] === FOR_UUID_ARRAY || isUnavailable(field[0]);
+  if (field.length === 1) return field[0] === FOR_UUID_ARRAY || isToastPlaceholder(field[0]);
   return field.length === BYTES.length && BYTES.every((byte, at) => field[at] === byte);
 }

@@ -5,13 +5,13 @@ import { GROUP_SUFFIX } from '@relevo/domain/pipeline-status';
 import type { DeliveredRange, SinkRecord, Verification } from './connector.ts';
 import { FatalError, isFatal } from './errors.ts';
 import type { Pipeline, SinkPipeline } from './pipeline/pipeline.ts';
-import { rangesOf, readRange, readTopic } from './read-topic.ts';
+import { partitionRangesOf, readRange, readTopic } from './read-topic.ts';
 import { isTableSink } from './table-sink.ts';
-import { Converter } from './worker/conversion.ts';
-import type { Converted } from './worker/conversion.ts';
-import { HEADER_PREFIX } from './worker/dead-letters.ts';
+import { RecordConverter } from './worker/conversion.ts';
+import type { ConvertedRecord } from './worker/conversion.ts';
+import { DEAD_LETTER_HEADER_PREFIX } from './worker/dead-letters.ts';
 import { decodedWherePossible } from './worker/schemas.ts';
-import { offsetsAfter } from './worker/truncation.ts';
+import { offsetsAfterTruncation } from './worker/truncation.ts';
 
 export { readTopic };
 
@@ -72,7 +72,9 @@ async function verifySink(
 ): Promise<void> {
   const { signal } = verification;
   const { partitions } = await relevo.admin.describeGroup(pipeline.id + GROUP_SUFFIX);
-  const ranges = (await Promise.all(pipeline.topics.map((topic) => rangesOf(relevo, topic))))
+  const ranges = (
+    await Promise.all(pipeline.topics.map((topic) => partitionRangesOf(relevo, topic)))
+  )
     .flat()
     .map((range) => {
       const committed = partitions.find(
@@ -82,8 +84,8 @@ async function verifySink(
     });
   const refused = await deadLettersOf(relevo, pipeline, signal);
   const { connector } = pipeline;
-  const converter = new Converter(relevo, pipeline, signal);
-  async function* convert(range: DeliveredRange): AsyncIterable<Converted[]> {
+  const converter = new RecordConverter(relevo, pipeline, signal);
+  async function* convert(range: DeliveredRange): AsyncIterable<ConvertedRecord[]> {
     for await (const records of readRange(relevo, range, signal)) {
       const kept = records.filter(
         ({ topic, partition, offset }) => !refused.has([topic, partition, offset].join()),
@@ -103,7 +105,7 @@ async function verifySink(
     for await (const rows of convert({ ...range, from: startOf(range) }))
       last = rows.findLast(converter.isTruncation)?.record ?? last;
     for (const [partition, offset] of last
-      ? await offsetsAfter(last, { relevo, converter, signal })
+      ? await offsetsAfterTruncation(last, { relevo, converter, signal })
       : [])
       starts.set(`${range.topic}-${partition}`, offset);
   }
@@ -123,7 +125,7 @@ async function deadLettersOf(
   const places = new Set<string>();
   for await (const records of deadLetterTopic ? readTopic(relevo, deadLetterTopic, signal) : []) {
     for (const headers of records.map(stringHeaders)) {
-      const [pipeline, ...place] = names.map((name) => headers[HEADER_PREFIX + name]);
+      const [pipeline, ...place] = names.map((name) => headers[DEAD_LETTER_HEADER_PREFIX + name]);
       if (pipeline === id) places.add(place.join());
     }
   }

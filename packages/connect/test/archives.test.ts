@@ -5,12 +5,12 @@ import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { expect, onTestFinished, test } from 'vitest';
 import { FileSet } from '../src/connectors/files/file-set.ts';
-import { SETTINGS } from '../src/connectors/files/settings.ts';
+import { FILE_SOURCE_SETTINGS } from '../src/connectors/files/settings.ts';
 
 function stage() {
   const directory = mkdtempSync(join(tmpdir(), 'relevo-archives-'));
   onTestFinished(() => rmSync(directory, { recursive: true }));
-  const settings = SETTINGS.parse({ paths: '*.log', flushAfter: '1h' });
+  const settings = FILE_SOURCE_SETTINGS.parse({ paths: '*.log', flushAfter: '1h' });
   const context = { name: 'logs', directory, logger: { warn: () => undefined } };
   const [stored, lines] = [{}, []];
   let files = new FileSet(settings, context, []);

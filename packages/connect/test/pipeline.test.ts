@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { loadPipelines, pipelineTemplate } from '@relevo/connect';
-import { SINKS, SOURCES } from '../src/pipeline/kinds.ts';
+import { SINK_KINDS, SOURCE_KINDS } from '../src/pipeline/kinds.ts';
 import { buildSync } from 'esbuild';
 import { afterAll, expect, test } from 'vitest';
 
@@ -124,8 +124,8 @@ test('a missing driver names the command that installs it, and is then found bes
 });
 
 test.each([
-  ...[...SOURCES.keys()].map((kind) => [kind, 'in']),
-  ...[...SINKS.keys()].map((kind) => [kind, 'out']),
+  ...[...SOURCE_KINDS.keys()].map((kind) => [kind, 'in']),
+  ...[...SINK_KINDS.keys()].map((kind) => [kind, 'out']),
 ])('the template of %s-%s loads', async (kind, way) => {
   const url = `${['postgres', 'mongodb'].includes(kind) ? kind : 'http'}://localhost/shop`;
   const environment = new Proxy(

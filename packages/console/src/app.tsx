@@ -1,13 +1,13 @@
 import { GROUP_SUFFIX, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
 import type { VNode } from 'preact';
 import { useErrorBoundary, useLayoutEffect } from 'preact/hooks';
-import { learnBrokers } from './api/brokers.ts';
+import { setBrokerUrls } from './api/brokers.ts';
 import { asError } from './api/call.ts';
-import { token, usesCertificate } from './api/credentials.ts';
-import { onCluster, onGroup, onTopic, SessionContext, useMay } from './api/rights.ts';
+import { bearerToken, usesCertificate } from './api/credentials.ts';
+import { clusterRight, groupRight, topicRight, SessionContext, useHasRight } from './api/rights.ts';
 import { OutageContext, useQuery } from './api/use-query.ts';
 import { Page } from './components/layout.tsx';
-import { Empty, Loaded, Needs } from './components/states.tsx';
+import { EmptyState, WhenLoaded, RequireRight } from './components/states.tsx';
 import { usePath } from './lib/router.ts';
 import { Shell } from './shell.tsx';
 import { Cluster } from './views/cluster/cluster.tsx';
@@ -26,7 +26,7 @@ import { Subjects } from './views/registry/subjects.tsx';
 import { Security } from './views/security/security.tsx';
 import { Application } from './views/streams/application.tsx';
 import { Applications } from './views/streams/applications.tsx';
-import { Fate } from './views/topics/fate.tsx';
+import { RecordTrace } from './views/topics/fate.tsx';
 import { Topic } from './views/topics/topic.tsx';
 import { Topics } from './views/topics/topics.tsx';
 import { Transactions } from './views/transactions/transactions.tsx';
@@ -38,16 +38,16 @@ export function App(): VNode {
   const { session, logins = [] } = heartbeat.data ?? {};
   const path = usePath();
   useLayoutEffect(() => {
-    if (session) learnBrokers(session.brokers.map(({ url }) => url));
+    if (session) setBrokerUrls(session.brokers.map(({ url }) => url));
     usesCertificate.set(
-      session !== undefined && token.value === '' && logins.includes('certificate'),
+      session !== undefined && bearerToken.value === '' && logins.includes('certificate'),
     );
   }, [session]);
 
   if (session === undefined) {
     return (
       <main class="entrance">
-        <Loaded query={heartbeat}>{() => <Login logins={logins} />}</Loaded>
+        <WhenLoaded query={heartbeat}>{() => <Login logins={logins} />}</WhenLoaded>
       </main>
     );
   }
@@ -74,28 +74,30 @@ function View({
   path: readonly string[];
 }): VNode {
   const [crash] = useErrorBoundary((error) => console.error(error));
-  const seesCluster = useMay(onCluster('describe'));
+  const seesCluster = useHasRight(clusterRight('describe'));
   if (crash)
     return (
-      <Empty title="This view has failed">
+      <EmptyState title="This view has failed">
         Reload the page. If it fails again, please report this: {asError(crash).message}
-      </Empty>
+      </EmptyState>
     );
   switch (section) {
     case undefined:
-      return <Loaded query={seesCluster}>{(may) => (may ? <Cluster /> : <Topics />)}</Loaded>;
+      return (
+        <WhenLoaded query={seesCluster}>{(may) => (may ? <Cluster /> : <Topics />)}</WhenLoaded>
+      );
     case 'topics':
       if (name === undefined) return <Topics />;
       if (offset === undefined)
         return (
-          <Needs right={onTopic('describe', name)}>
+          <RequireRight right={topicRight('describe', name)}>
             <Topic name={name} tab={tab} />
-          </Needs>
+          </RequireRight>
         );
       return (
-        <Needs right={onTopic('read', name)}>
-          <Fate topic={name} partition={Number(partition)} offset={Number(offset)} />
-        </Needs>
+        <RequireRight right={topicRight('read', name)}>
+          <RecordTrace topic={name} partition={Number(partition)} offset={Number(offset)} />
+        </RequireRight>
       );
     // The page's path is /registry, because the Schema Registry API uses /schemas and /subjects.
     case 'registry':
@@ -103,40 +105,40 @@ function View({
     case 'groups':
       if (name === undefined) return <Groups />;
       return (
-        <Needs right={onGroup('describe', name)}>
+        <RequireRight right={groupRight('describe', name)}>
           <Group name={name} tab={tab} />
-        </Needs>
+        </RequireRight>
       );
     case 'queues':
       if (name === undefined) return <Queues />;
       return (
-        <Needs right={onGroup('describe', name)}>
+        <RequireRight right={groupRight('describe', name)}>
           <Queue name={name} tab={tab} />
-        </Needs>
+        </RequireRight>
       );
     case 'streams':
       if (name === undefined) return <Applications />;
       return (
-        <Needs right={onGroup('describe', name)}>
+        <RequireRight right={groupRight('describe', name)}>
           <Application id={name} tab={tab} />
-        </Needs>
+        </RequireRight>
       );
     case 'pipelines':
       if (name === undefined) return <Pipelines />;
       return (
-        <Needs right={onGroup('describe', name + GROUP_SUFFIX)}>
-          <Needs right={onTopic('read', name + STATUS_SUFFIX)}>
+        <RequireRight right={groupRight('describe', name + GROUP_SUFFIX)}>
+          <RequireRight right={topicRight('read', name + STATUS_SUFFIX)}>
             <Pipeline id={name} />
-          </Needs>
-        </Needs>
+          </RequireRight>
+        </RequireRight>
       );
     case 'transactions':
       return <Transactions />;
     case 'mqtt':
       return (
-        <Needs right={onCluster('describe')}>
+        <RequireRight right={clusterRight('describe')}>
           {name === undefined ? <MqttClients /> : <MqttClient id={name} />}
-        </Needs>
+        </RequireRight>
       );
     case 'operations':
       return <Operations tab={name} />;
@@ -145,9 +147,9 @@ function View({
     default:
       return (
         <Page title="Not found">
-          <Empty title="There is no such page">
+          <EmptyState title="There is no such page">
             Check the address, or <a href="/">go to the start</a>.
-          </Empty>
+          </EmptyState>
         </Page>
       );
   }

@@ -2,11 +2,11 @@ import { ANONYMOUS_NAME } from '@relevo/base/rights';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import type { VNode } from 'preact';
 import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
-import { token } from './api/credentials.ts';
-import { onCluster, onTopic, useMay, type Session } from './api/rights.ts';
+import { bearerToken } from './api/credentials.ts';
+import { clusterRight, topicRight, useHasRight, type Session } from './api/rights.ts';
 import { Overlays } from './components/dialog.tsx';
 import { Icon } from './components/icon.tsx';
-import type { Parent } from './components/layout.tsx';
+import type { ChildrenProps } from './components/layout.tsx';
 import { usePath } from './lib/router.ts';
 import { toggleTheme } from './lib/theme.ts';
 
@@ -14,7 +14,7 @@ export function Shell({
   session,
   isConnected,
   children,
-}: Parent & { session: Session; isConnected: boolean }): VNode {
+}: ChildrenProps & { session: Session; isConnected: boolean }): VNode {
   const main = useRef<HTMLElement>(null);
   useLayoutEffect(() => {
     // If navigating has removed the focused link from the page, focus the main content instead.
@@ -52,8 +52,8 @@ export function Shell({
           <button aria-label="Switch the theme" title="Switch the theme" onClick={toggleTheme}>
             <Icon name="theme" />
           </button>
-          {token.value !== '' && (
-            <button aria-label="Log out" title="Log out" onClick={() => token.set('')}>
+          {bearerToken.value !== '' && (
+            <button aria-label="Log out" title="Log out" onClick={() => bearerToken.set('')}>
               <Icon name="leave" />
             </button>
           )}
@@ -68,7 +68,7 @@ export function Shell({
 }
 
 function Sections(): VNode {
-  const seesCluster = useMay(onCluster('describe')).data;
+  const seesCluster = useHasRight(clusterRight('describe')).data;
   const [current = seesCluster ? 'cluster' : 'topics'] = usePath();
   const sections = [
     ['cluster', 'Cluster', seesCluster],
@@ -80,8 +80,16 @@ function Sections(): VNode {
     ['pipelines', 'Pipelines', true],
     ['transactions', 'Transactions', true],
     ['mqtt', 'MQTT', seesCluster],
-    ['operations', 'Operations', useMay(onCluster('describe'), onCluster('describeConfigs')).data],
-    ['security', 'Security', useMay(onCluster('describe'), onTopic('read', AUDIT_TOPIC)).data],
+    [
+      'operations',
+      'Operations',
+      useHasRight(clusterRight('describe'), clusterRight('describeConfigs')).data,
+    ],
+    [
+      'security',
+      'Security',
+      useHasRight(clusterRight('describe'), topicRight('read', AUDIT_TOPIC)).data,
+    ],
   ] as const;
   return (
     <nav aria-label="Sections">

@@ -6,22 +6,22 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
-import type { Activate, ClusterDefaults, Decision, Nothing } from './commands.ts';
-import { changePartition, conditionsOf, rulesOf } from './leaders/elections.ts';
+import type { Activate, ClusterDefaults, Decision, EmptyAnswer } from './commands.ts';
+import { changePartition, brokerConditionsOf, electionRulesOf } from './leaders/elections.ts';
 import { levelRecords } from './cluster/feature-commands.ts';
 import { METADATA_VERSION, MOVES_LEVEL, UNDO_LEVEL } from './cluster/features.ts';
 import { isNeverLed } from './image.ts';
 import type { ClusterImage, PartitionImage } from './image.ts';
 import type { PartitionChangeRecord } from './parts/partitions.ts';
 import type { MetadataRecord } from './records.ts';
-import { sweep } from './sweep.ts';
-import type { Sweep } from './sweep.ts';
+import { sweepPartitions } from './sweep.ts';
+import type { PartitionSweep } from './sweep.ts';
 
 export function* decideActivation(
   image: ClusterImage,
   command: Activate,
   defaults: ClusterDefaults,
-): Sweep<Decision<Nothing>> {
+): PartitionSweep<Decision<EmptyAnswer>> {
   const records: MetadataRecord[] = [];
   if (image.clusterId === undefined) {
     records.push({ kind: 'clusterIdentity', clusterId: command.clusterId });
@@ -43,15 +43,20 @@ export function* decideActivation(
     records.push({ kind: 'balancerChange', ...image.balancer, isAutoByDefault: true });
   }
   if (firstLevel >= UNDO_LEVEL) records.push({ kind: 'undoDefault', isOn: true });
-  const conditions = conditionsOf(image);
+  const conditions = brokerConditionsOf(image);
   if (command.mayLackEpochs !== true) {
-    yield* sweep(image, defaults, { conditions, wanted: ({ isr }) => ({ isr }) }, records);
+    yield* sweepPartitions(
+      image,
+      defaults,
+      { conditions, wanted: ({ isr }) => ({ isr }) },
+      records,
+    );
     return { records, atomic: false, response: {} };
   }
   // Raise all leader epochs without yielding. A yield commits the records so far, and if this
   // controller then failed, the next one would not know that it must raise the remaining epochs.
   for (const topic of image.storedTopics.values()) {
-    const rules = rulesOf(image, topic.config, defaults.topic);
+    const rules = electionRulesOf(image, topic.config, defaults.topic);
     topic.partitions.forEach((partition, number) => {
       if (isNeverLed(partition)) return;
       const change = changePartition({
@@ -62,7 +67,7 @@ export function* decideActivation(
         rules,
       });
       records.push({
-        ...(change ?? unchanged(topic.id, number)),
+        ...(change ?? emptyPartitionChange(topic.id, number)),
         ...laterEpoch(partition, change),
       });
     });
@@ -78,7 +83,7 @@ const EPOCHS_PASSED = 1_000_000;
  * `sinceEpoch`. That option makes leader epochs jump by `EPOCHS_PASSED`. Half that jump is enough
  * evidence, because the jump may have started from an outdated epoch below `sinceEpoch`.
  */
-export const mayLackChanges = ({ leaderEpoch }: PartitionImage, sinceEpoch = 0): boolean =>
+export const mayHaveLostMetadata = ({ leaderEpoch }: PartitionImage, sinceEpoch = 0): boolean =>
   leaderEpoch - sinceEpoch >= EPOCHS_PASSED / 2;
 
 /**
@@ -95,7 +100,7 @@ function laterEpoch(
 }
 
 /** An empty partition change record, to which callers add the fields that they change. */
-export const unchanged = (topicId: Uuid, partition: number): PartitionChangeRecord => ({
+export const emptyPartitionChange = (topicId: Uuid, partition: number): PartitionChangeRecord => ({
   kind: 'partitionChange',
   topicId,
   partition,

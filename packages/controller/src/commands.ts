@@ -86,11 +86,11 @@ export interface FinalizeFeatures {
   readonly kind: 'finalizeFeatures';
   readonly levels: FeatureLevels;
   /** The brokers that were asked which feature levels they support. */
-  readonly brokers: readonly OfBroker[];
+  readonly brokers: readonly BrokerIdAndEpoch[];
 }
 
 /** Records that the cluster runs, which may begin or end a pause; see `expiry-pause.ts`. */
-export interface NoteRun {
+export interface NoteClusterRunning {
   readonly kind: 'noteRun';
   readonly wallMs: number;
   readonly pauseMs: number;
@@ -126,7 +126,7 @@ export interface RegisterBrokerAnswer {
 /**
  * A broker and its expected epoch. The command has no effect if the broker has another epoch now.
  */
-export interface OfBroker {
+export interface BrokerIdAndEpoch {
   readonly brokerId: BrokerId;
   readonly brokerEpoch: BrokerEpoch;
 }
@@ -138,17 +138,17 @@ export interface OfBroker {
  */
 export interface FenceBrokers {
   readonly kind: 'fenceBrokers';
-  readonly brokers: readonly OfBroker[];
+  readonly brokers: readonly BrokerIdAndEpoch[];
 }
 
-export interface UnfenceBroker extends OfBroker {
+export interface UnfenceBroker extends BrokerIdAndEpoch {
   readonly kind: 'unfenceBroker';
   /** Further brokers to unfence in the same decision, so that the elections choose among all of them. */
-  readonly others?: readonly OfBroker[];
+  readonly others?: readonly BrokerIdAndEpoch[];
 }
 
 /** Moves leaderships away from the broker and removes it from in-sync sets. Can be repeated. */
-export interface ShutDownBroker extends OfBroker {
+export interface ShutDownBroker extends BrokerIdAndEpoch {
   readonly kind: 'shutDownBroker';
 }
 
@@ -282,7 +282,7 @@ export interface AlterTopicConfig {
   readonly unset: readonly string[];
 }
 
-export interface AlterPartitions extends OfBroker {
+export interface AlterPartitions extends BrokerIdAndEpoch {
   readonly kind: 'alterPartitions';
   readonly partitions: readonly PartitionProposal[];
 }
@@ -319,7 +319,7 @@ export interface AlterPartitionsAnswer {
 }
 
 /** A broker reports which of its replicas cannot be used, and which can be used again. */
-export interface ReportReplicas extends OfBroker {
+export interface ReportReplicas extends BrokerIdAndEpoch {
   readonly kind: 'reportReplicas';
   readonly replicas: readonly {
     readonly topicId: Uuid;
@@ -449,16 +449,16 @@ export interface HandBackAnswer {
  * Elects leaders for the next portion of the new partitions that have never had one; see
  * `first-elections.ts`.
  */
-export interface ElectFirst {
+export interface ElectFirstLeaders {
   readonly kind: 'electFirst';
 }
 
-export interface ElectFirstAnswer {
+export interface ElectFirstLeadersAnswer {
   /** Whether more new partitions are ready for their first leader election. If so, run the command again. */
   readonly isMore: boolean;
 }
 
-export interface AllocateProducerIds extends OfBroker {
+export interface AllocateProducerIds extends BrokerIdAndEpoch {
   readonly kind: 'allocateProducerIds';
 }
 
@@ -586,10 +586,10 @@ export interface RestoreFromPoint {
   readonly seed: number;
 }
 
-export type Nothing = Readonly<Record<never, never>>;
+export type EmptyAnswer = Readonly<Record<never, never>>;
 
 /** Builds the result of a controller command that writes `records` atomically, and has an empty response. */
-export const decided = (records: readonly MetadataRecord[]): Decision<Nothing> => ({
+export const decisionOf = (records: readonly MetadataRecord[]): Decision<EmptyAnswer> => ({
   records,
   atomic: true,
   response: {},
@@ -597,36 +597,36 @@ export const decided = (records: readonly MetadataRecord[]): Decision<Nothing> =
 
 /** All commands with their answers. */
 export interface Commands {
-  readonly activate: { command: Activate; answer: Nothing };
+  readonly activate: { command: Activate; answer: EmptyAnswer };
   readonly finalizeFeatures: { command: FinalizeFeatures; answer: BrokerStateAnswer };
-  readonly noteRun: { command: NoteRun; answer: Nothing };
+  readonly noteRun: { command: NoteClusterRunning; answer: EmptyAnswer };
   readonly registerBroker: { command: RegisterBroker; answer: RegisterBrokerAnswer };
   readonly fenceBrokers: { command: FenceBrokers; answer: BrokerStateAnswer };
   readonly unfenceBroker: { command: UnfenceBroker; answer: BrokerStateAnswer };
   readonly shutDownBroker: { command: ShutDownBroker; answer: BrokerStateAnswer };
-  readonly removeBroker: { command: RemoveBroker; answer: Nothing };
-  readonly degradeBroker: { command: DegradeBroker; answer: Nothing };
-  readonly decommissionBroker: { command: DecommissionBroker; answer: Nothing };
-  readonly retireBroker: { command: RetireBroker; answer: Nothing };
-  readonly alterBalancer: { command: AlterBalancer; answer: Nothing };
+  readonly removeBroker: { command: RemoveBroker; answer: EmptyAnswer };
+  readonly degradeBroker: { command: DegradeBroker; answer: EmptyAnswer };
+  readonly decommissionBroker: { command: DecommissionBroker; answer: EmptyAnswer };
+  readonly retireBroker: { command: RetireBroker; answer: EmptyAnswer };
+  readonly alterBalancer: { command: AlterBalancer; answer: EmptyAnswer };
   readonly createTopic: { command: CreateTopic; answer: CreateTopicAnswer };
-  readonly restoreTopic: { command: RestoreTopic; answer: Nothing };
-  readonly commitPointers: { command: CommitPointers; answer: Nothing };
-  readonly changeArchive: { command: ChangeArchive; answer: Nothing };
-  readonly restoreFromPoint: { command: RestoreFromPoint; answer: Nothing };
-  readonly purgeTopic: { command: PurgeTopic; answer: Nothing };
+  readonly restoreTopic: { command: RestoreTopic; answer: EmptyAnswer };
+  readonly commitPointers: { command: CommitPointers; answer: EmptyAnswer };
+  readonly changeArchive: { command: ChangeArchive; answer: EmptyAnswer };
+  readonly restoreFromPoint: { command: RestoreFromPoint; answer: EmptyAnswer };
+  readonly purgeTopic: { command: PurgeTopic; answer: EmptyAnswer };
   readonly deleteTopic: { command: DeleteTopic; answer: DeleteTopicAnswer };
   readonly createPartitions: { command: CreatePartitions; answer: CreatePartitionsAnswer };
-  readonly alterTopicConfig: { command: AlterTopicConfig; answer: Nothing };
-  readonly alterGroupConfig: { command: AlterGroupConfig; answer: Nothing };
-  readonly alterBrokerSettings: { command: AlterBrokerSettings; answer: Nothing };
-  readonly alterSecurity: { command: AlterSecurity; answer: Nothing };
+  readonly alterTopicConfig: { command: AlterTopicConfig; answer: EmptyAnswer };
+  readonly alterGroupConfig: { command: AlterGroupConfig; answer: EmptyAnswer };
+  readonly alterBrokerSettings: { command: AlterBrokerSettings; answer: EmptyAnswer };
+  readonly alterSecurity: { command: AlterSecurity; answer: EmptyAnswer };
   readonly alterSchemas: {
     command: SchemaChange & { readonly kind: 'alterSchemas' };
     answer: SchemaChangeAnswer;
   };
-  readonly alterMirror: { command: AlterMirror; answer: Nothing };
-  readonly commitCheckpoints: { command: CommitCheckpoints; answer: Nothing };
+  readonly alterMirror: { command: AlterMirror; answer: EmptyAnswer };
+  readonly commitCheckpoints: { command: CommitCheckpoints; answer: EmptyAnswer };
   readonly claimChange: { command: ClaimChange; answer: ClaimChangeAnswer };
   readonly alterPartitions: { command: AlterPartitions; answer: AlterPartitionsAnswer };
   readonly reportReplicas: { command: ReportReplicas; answer: ReportReplicasAnswer };
@@ -637,7 +637,7 @@ export interface Commands {
   };
   readonly electPreferred: { command: ElectPreferred; answer: ElectPreferredAnswer };
   readonly handBack: { command: HandBack; answer: HandBackAnswer };
-  readonly electFirst: { command: ElectFirst; answer: ElectFirstAnswer };
+  readonly electFirst: { command: ElectFirstLeaders; answer: ElectFirstLeadersAnswer };
   readonly allocateProducerIds: {
     command: AllocateProducerIds;
     answer: AllocateProducerIdsAnswer;

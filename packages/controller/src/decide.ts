@@ -21,9 +21,9 @@ import { decideRemoval } from './brokers/broker-removal.ts';
 import { decideAlterBrokerSettings } from './settings/broker-setting-commands.ts';
 import { decideClaim } from './cluster/claims.ts';
 import { decideDegradation } from './brokers/degradation.ts';
-import { decideNoteRun } from './cluster/expiry-pause.ts';
+import { decideNoteClusterRunning } from './cluster/expiry-pause.ts';
 import { decideFinalizeFeatures } from './cluster/feature-commands.ts';
-import { decideElectFirst } from './leaders/first-elections.ts';
+import { decideElectFirstLeaders } from './leaders/first-elections.ts';
 import { decideAlterGroupConfig } from './settings/group-commands.ts';
 import type { ClusterImage } from './image.ts';
 import { decideElectPreferred, decideHandBack } from './leaders/leader-commands.ts';
@@ -35,7 +35,7 @@ import { decideSetReplicationFactor } from './moves/replication-factor.ts';
 import { decideRestoreFromPoint } from './archive/restore-commands.ts';
 import { decideAlterSchemas } from './schemas/schema-commands.ts';
 import { decideAlterSecurity } from './cluster/security-commands.ts';
-import type { Sweep } from './sweep.ts';
+import type { PartitionSweep } from './sweep.ts';
 import {
   decideAlterTopicConfig,
   decideCreatePartitions,
@@ -49,13 +49,13 @@ type Deciders = {
     image: ClusterImage,
     command: CommandOf<Kind>,
     defaults: ClusterDefaults,
-  ) => Decision<AnswerOf<Kind>> | Sweep<Decision<AnswerOf<Kind>>>;
+  ) => Decision<AnswerOf<Kind>> | PartitionSweep<Decision<AnswerOf<Kind>>>;
 };
 
 const DECIDERS: Deciders = {
   activate: decideActivation,
   finalizeFeatures: decideFinalizeFeatures,
-  noteRun: decideNoteRun,
+  noteRun: decideNoteClusterRunning,
   registerBroker: decideRegistration,
   fenceBrokers: decideFence,
   unfenceBroker: decideUnfence,
@@ -87,7 +87,7 @@ const DECIDERS: Deciders = {
   setReplicationFactor: decideSetReplicationFactor,
   electPreferred: decideElectPreferred,
   handBack: decideHandBack,
-  electFirst: decideElectFirst,
+  electFirst: decideElectFirstLeaders,
   allocateProducerIds: decideAllocateProducerIds,
 };
 
@@ -112,8 +112,8 @@ export function* decideInSlices<Kind extends CommandKind>(
   image: ClusterImage,
   command: CommandOf<Kind> & { readonly kind: Kind },
   defaults: ClusterDefaults,
-): Sweep<Decision<AnswerOf<Kind>>> {
-  const decided: Decision<AnswerOf<Kind>> | Sweep<Decision<AnswerOf<Kind>>> = DECIDERS[
+): PartitionSweep<Decision<AnswerOf<Kind>>> {
+  const decided: Decision<AnswerOf<Kind>> | PartitionSweep<Decision<AnswerOf<Kind>>> = DECIDERS[
     command.kind
   ](image, command, defaults.at?.(image) ?? defaults);
   return 'records' in decided ? decided : yield* decided;

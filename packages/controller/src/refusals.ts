@@ -1,7 +1,7 @@
 /** Validation helpers that several controller commands share. */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
-import { nearest } from '@relevo/base/nearest';
+import { closestSpelling } from '@relevo/base/nearest';
 import type { ClusterImage, LiveTopic } from './image.ts';
 
 /** Throws unless the broker is currently registered with the given broker epoch. */
@@ -25,7 +25,7 @@ export function checkBroker(
 export function topicNamed(image: ClusterImage, name: string): LiveTopic {
   const topic = image.topicsByName.get(name);
   if (topic !== undefined) return topic;
-  const guess = nearest(name, image.topicsByName.keys());
+  const guess = closestSpelling(name, image.topicsByName.keys());
   const hint =
     guess === undefined
       ? 'list the existing topics with "relevo topic list"'

@@ -4,8 +4,8 @@
  * Raft election.
  */
 import type { ClusterDefaults } from './commands.ts';
-import { changePartition, rulesOf } from './leaders/elections.ts';
-import type { Conditions, PartitionChange } from './leaders/elections.ts';
+import { changePartition, electionRulesOf } from './leaders/elections.ts';
+import type { BrokerConditions, PartitionChange } from './leaders/elections.ts';
 import { isNeverLed } from './image.ts';
 import type { ClusterImage, PartitionImage } from './image.ts';
 import type { MetadataRecord } from './records.ts';
@@ -16,11 +16,11 @@ import type { TopicSettings } from './settings/topic-config.ts';
 const SWEEP_SLICE = 4_000;
 
 /** A pass over all partitions that pauses now and then, yielding all metadata records produced so far. */
-export type Sweep<Result> = Generator<readonly MetadataRecord[], Result, void>;
+export type PartitionSweep<Result> = Generator<readonly MetadataRecord[], Result, void>;
 
 /** Defines how a pass over all partitions, such as for fencing a broker, changes each partition's ISR. */
 export interface SweepRule {
-  readonly conditions: Conditions;
+  readonly conditions: BrokerConditions;
   /** Returns the changes to a partition's ISR and to the state of its replicas, or undefined to skip it. */
   readonly wanted: (
     partition: PartitionImage,
@@ -32,16 +32,16 @@ export interface SweepRule {
  * Appends the changes of all affected partitions to `records`, and returns that list. Skips partitions
  * that never had a leader: they have no records to lose, and get a leader later (`first-elections.ts`).
  */
-export function* sweep(
+export function* sweepPartitions(
   image: ClusterImage,
   defaults: ClusterDefaults,
   { conditions, wanted }: SweepRule,
   records: MetadataRecord[] = [],
-): Sweep<MetadataRecord[]> {
+): PartitionSweep<MetadataRecord[]> {
   let visited = 0;
   for (const { id: topicId, config, partitions } of image.storedTopics.values()) {
     if (++visited % SWEEP_SLICE === 0) yield records;
-    const rules = rulesOf(image, config, defaults.topic);
+    const rules = electionRulesOf(image, config, defaults.topic);
     const settings = topicSettings(config, defaults.topic);
     for (let partition = 0; partition < partitions.length; partition++) {
       const known = partitions[partition];

@@ -1,7 +1,7 @@
-import { decideClaim, subjectsOf } from '#compiled/cluster/claims';
+import { decideClaim, lockKeysOf } from '#compiled/cluster/claims';
 import { CLAIMS_LEVEL, METADATA_VERSION } from '#compiled/cluster/features';
 import { EMPTY_IMAGE } from '#compiled/image';
-import { CLAIMS_KEPT } from '#compiled/parts/claims';
+import { CLAIMS_KEPT_MAX } from '#compiled/parts/claims';
 import { replay } from '#compiled/replay';
 import { expect, test } from 'vitest';
 
@@ -32,12 +32,12 @@ test('a subject conflicts with those above and below it, unless the change is th
 });
 
 test('a change that is older than all kept claims conflicts', () => {
-  const claimed = Array.from({ length: CLAIMS_KEPT + 5 }, (_, at) => `${at}/`);
+  const claimed = Array.from({ length: CLAIMS_KEPT_MAX + 5 }, (_, at) => `${at}/`);
   expect(conflictOf(claimed, '0/')).toBe(6);
   expect(conflictOf(claimed, '0/', { after: 6 })).toBe(0);
 });
 
 test('very many subjects are claimed by their common prefix', () => {
   const paths = Array.from({ length: 5000 }, (_, partition) => ['replicas', 'orders', partition]);
-  expect(subjectsOf(paths)).toEqual(['replicas/orders/']);
+  expect(lockKeysOf(paths)).toEqual(['replicas/orders/']);
 });

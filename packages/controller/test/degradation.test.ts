@@ -108,9 +108,10 @@ test.each<[string, string | undefined, Story]>([
     const well = { diskSyncMs: 2, roundTripMs: 0, loopDelayMs: 0 };
     let verdict;
     for (let nowMs = -5000; nowMs < forMs; nowMs += 250) {
-      for (const one of ids(1, 2)) slow.heard(one, { ...well, ...(nowMs >= 0 && peers) }, nowMs);
-      slow.heard(id(3), { ...well, ...(nowMs >= 0 ? after : before) }, nowMs);
-      verdict ??= slow.judge(image, nowMs);
+      for (const one of ids(1, 2))
+        slow.onLatencies(one, { ...well, ...(nowMs >= 0 && peers) }, nowMs);
+      slow.onLatencies(id(3), { ...well, ...(nowMs >= 0 ? after : before) }, nowMs);
+      verdict ??= slow.nextVerdict(image, nowMs);
     }
     expect(verdict?.degradation?.reason).toBe(reason);
   },

@@ -2,7 +2,7 @@
 import { brokerId } from '@relevo/base/ids';
 import type { AlterMoves, SetReplicationFactor } from '#compiled/commands';
 import { HandBackSchedule, DEFAULT_HAND_BACK } from '#compiled/leaders/hand-back';
-import { minInSyncOf, targetOf } from '#compiled/moves/moves';
+import { minInSyncOf, targetReplicasOf } from '#compiled/moves/moves';
 import { TOPIC_DEFAULTS } from '#compiled/settings/topic-config';
 import { describe, expect, test } from 'vitest';
 import { Cluster, DEFAULTS, ids } from './cluster.ts';
@@ -149,7 +149,7 @@ describe('a move', () => {
     cluster.move('t', [3, 2, 1]);
     expect(cluster.show('t')).toBe('3 2 1* e0 v1');
     const schedule = new HandBackSchedule(DEFAULT_HAND_BACK);
-    schedule.takeOver(cluster.image, 0);
+    schedule.onBecomeActive(cluster.image, 0);
     cluster.run({ kind: 'handBack', partitions: schedule.due(DEFAULT_HAND_BACK.delayMs) });
     expect(cluster.show('t')).toBe('3* 2 1 e1 v2');
   });
@@ -343,7 +343,7 @@ describe('another replication factor', () => {
     force,
     seed: 1,
   });
-  const targets = (cluster: Cluster) => cluster.topic('t').partitions.map(targetOf);
+  const targets = (cluster: Cluster) => cluster.topic('t').partitions.map(targetReplicasOf);
   const counts = (cluster: Cluster): number[] =>
     [...cluster.image.brokers.keys()].map(
       (id) => targets(cluster).filter((replicas) => replicas.includes(id)).length,

@@ -1,11 +1,11 @@
 /** A cluster of any size for the planner: replicas, sizes and disks. Plans are carried out at once. */
 import type { BrokerId } from '@relevo/base/ids';
-import { EVEN, plan } from '#compiled/balancer/plan';
-import type { Plan, PlanRequest } from '#compiled/balancer/plan';
+import { TARGET_TOLERANCES, planBalancing } from '#compiled/balancer/plan';
+import type { BalancingPlan, PlanRequest } from '#compiled/balancer/plan';
 import type { ClusterLoad } from '#compiled/brokers/cluster-load';
 import { EMPTY_IMAGE } from '#compiled/image';
 import type { BrokerImage, ClusterImage, PartitionImage, LiveTopic } from '#compiled/image';
-import { neverLed } from '#compiled/parts/partitions';
+import { newLeaderlessPartition } from '#compiled/parts/partitions';
 import { placeReplicas } from '#compiled/topics/placement';
 import { id, ids, topicId } from './cluster.ts';
 
@@ -65,7 +65,7 @@ export class PlannedCluster {
             { ...request, replicationFactor: replicas },
           )
         : sizes.map((_, partition) => ids(...replicas(partition)));
-    const partitions = placed.map((one) => ({ ...neverLed(one), ...more }));
+    const partitions = placed.map((one) => ({ ...newLeaderlessPartition(one), ...more }));
     const topic = {
       id: topicId(seed),
       name: `t${seed}`,
@@ -114,15 +114,15 @@ export class PlannedCluster {
     };
   }
 
-  plan(request: Partial<PlanRequest> = {}): Plan {
+  plan(request: Partial<PlanRequest> = {}): BalancingPlan {
     const { image, load } = this;
     const usual = {
       decommissioning: new Set(ids()),
       lost: new Set(ids()),
       rebuilds: true,
-      tolerances: EVEN,
+      tolerances: TARGET_TOLERANCES,
     };
-    const steps = plan({ image, load, ...usual, ...request });
+    const steps = planBalancing({ image, load, ...usual, ...request });
     this.steps = [];
     for (let next = steps.next(); ; next = steps.next()) {
       if (next.done === true) return next.value;
@@ -135,7 +135,7 @@ export class PlannedCluster {
     let copies = 0;
     for (const { topicId: topic, partition, from, to } of this.plan(request).moves) {
       const { partitions = [] } = this.topics.get(topic) ?? {};
-      partitions[partition] = { ...partitions[partition], ...neverLed(to) };
+      partitions[partition] = { ...partitions[partition], ...newLeaderlessPartition(to) };
       copies += to.filter((broker) => !from.includes(broker)).length;
     }
     return copies;

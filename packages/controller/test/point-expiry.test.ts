@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { expiredPoints } from '../src/archive/point-expiry.ts';
+import { expiredRestorePoints } from '../src/archive/point-expiry.ts';
 
 const MINUTE_MS = 60_000;
 const WEEK = 7 * 24 * 60;
@@ -9,14 +9,14 @@ test('points thin out with age, requested ones stay until they expire, and the l
   const end = WEEK + 1440;
   for (let minute = 0; minute <= end; minute++) {
     points.push({ timeMs: minute * MINUTE_MS, isRequested: minute === 7 || minute === 2007 });
-    const expired = expiredPoints(points, minute * MINUTE_MS, WEEK * MINUTE_MS);
+    const expired = expiredRestorePoints(points, minute * MINUTE_MS, WEEK * MINUTE_MS);
     points = points.filter((point) => !expired.includes(point));
   }
   const stays = (age: number) =>
     age < 60 || age % (age < 1440 ? 60 : 360) === 0 || age === end - 2007;
   const ages = points.map(({ timeMs }) => end - timeMs / MINUTE_MS).reverse();
   expect(ages).toEqual([...Array(WEEK).keys()].filter(stays));
-  expect(expiredPoints(points, Infinity, WEEK)).toEqual(points.slice(0, -1));
+  expect(expiredRestorePoints(points, Infinity, WEEK)).toEqual(points.slice(0, -1));
 });
 
 test('a partial point displaces no whole one, and the last whole one outlasts its retention', () => {
@@ -26,7 +26,9 @@ test('a partial point displaces no whole one, and the last whole one outlasts it
     isPartial,
   }));
   const expired = (retentionMs: number) =>
-    expiredPoints(points, 120 * MINUTE_MS, retentionMs).map((point) => points.indexOf(point));
+    expiredRestorePoints(points, 120 * MINUTE_MS, retentionMs).map((point) =>
+      points.indexOf(point),
+    );
   expect(expired(Infinity)).toEqual([2, 4]);
   expect(expired(1)).toEqual([0, 1, 2, 4]);
 });

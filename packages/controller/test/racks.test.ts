@@ -111,7 +111,7 @@ describe('min.insync.racks', () => {
 describe('leader.preferred.racks', () => {
   function handBack(cluster: Cluster): string {
     const schedule = new HandBackSchedule(DEFAULT_HAND_BACK);
-    schedule.takeOver(cluster.image, 0);
+    schedule.onBecomeActive(cluster.image, 0);
     cluster.run({ kind: 'handBack', partitions: schedule.due(DEFAULT_HAND_BACK.delayMs) });
     return shown(cluster);
   }

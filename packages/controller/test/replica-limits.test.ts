@@ -1,5 +1,5 @@
 import { METADATA_VERSION, MOVES_LEVEL } from '#compiled/cluster/features';
-import { targetOf } from '#compiled/moves/moves';
+import { targetReplicasOf } from '#compiled/moves/moves';
 import { ApiError } from '@relevo/base/errors';
 import { expect, test } from 'vitest';
 import { Cluster, DEFAULTS, creation, id, ids } from './cluster.ts';
@@ -37,7 +37,7 @@ test.each([1, 2, 3])('the counts stay exact, and no change exceeds the limit: se
       if (error.code === 'POLICY_VIOLATION') refusals++;
     }
     const all = [...cluster.image.storedTopics.values()].flatMap((one) =>
-      one.partitions.map(targetOf),
+      one.partitions.map(targetReplicasOf),
     );
     for (const broker of ids(1, 2, 3, 4)) {
       const replicas = all.filter((list) => list.includes(broker)).length;

@@ -20,7 +20,7 @@ const heartbeat = (broker: number, more: Partial<Heartbeat> = {}): Heartbeat => 
 /** Sessions of three registered brokers, on a controller that took over at 0. */
 function sessions(): BrokerSessions {
   const tracker = new BrokerSessions({ sessionTimeoutMs: TIMEOUT_MS });
-  tracker.takeOver(new Cluster().start(1, 2, 3).image.brokers.values(), logIndex(7), 0);
+  tracker.onBecomeActive(new Cluster().start(1, 2, 3).image.brokers.values(), logIndex(7), 0);
   return tracker;
 }
 
@@ -45,36 +45,38 @@ describe('sessions', () => {
   test('heartbeats keep a session alive; silence ends it once', () => {
     const tracker = sessions();
     tick(tracker, 0, 1000);
-    expect(tracker.heard(heartbeat(1), 1000)).toBe('alive');
-    expect(tracker.heard(heartbeat(2), 1200)).toBe('alive');
+    expect(tracker.onHeartbeat(heartbeat(1), 1000)).toBe('alive');
+    expect(tracker.onHeartbeat(heartbeat(2), 1200)).toBe('alive');
     expect(tick(tracker, 1100, 4000)).toEqual(['3 at 1500', '1 at 2500', '2 at 2700']);
-    expect(tracker.heard(heartbeat(2), 4000)).toBe('alive');
+    expect(tracker.onHeartbeat(heartbeat(2), 4000)).toBe('alive');
     expect(tick(tracker, 4100, 6000)).toEqual(['2 at 5500']);
   });
 
   test('heartbeats of a broker without recent replies do not renew its session', () => {
     const tracker = sessions();
-    tracker.heard(heartbeat(1), 0);
+    tracker.onHeartbeat(heartbeat(1), 0);
     for (let now = 100; now <= 1400; now += 100) {
-      expect(tracker.heard(heartbeat(1, { counts: false }), now)).toBe('alive');
+      expect(tracker.onHeartbeat(heartbeat(1, { counts: false }), now)).toBe('alive');
     }
     expect(tick(tracker, 0, 1500)).toContain('1 at 1500');
-    tracker.heard(heartbeat(1, { counts: false }), 1600);
+    tracker.onHeartbeat(heartbeat(1, { counts: false }), 1600);
     expect(tracker.nextDeadlineMs()).toBeUndefined();
-    tracker.heard(heartbeat(1), 1700);
+    tracker.onHeartbeat(heartbeat(1), 1700);
     expect(tracker.nextDeadlineMs()).toBe(3200);
   });
 
   test('a disk that fails or hangs is reported', () => {
     const tracker = sessions();
-    expect(tracker.heard(heartbeat(1, { diskSyncMs: -1 }), 1)).toBe('diskFailed');
-    expect(tracker.heard(heartbeat(1, { diskSyncMs: TIMEOUT_MS + 1 }), 1)).toBe('diskFailed');
-    expect(tracker.heard(heartbeat(1, { diskSyncMs: TIMEOUT_MS }), 1)).toBe('alive');
+    expect(tracker.onHeartbeat(heartbeat(1, { diskSyncMs: -1 }), 1)).toBe('diskFailed');
+    expect(tracker.onHeartbeat(heartbeat(1, { diskSyncMs: TIMEOUT_MS + 1 }), 1)).toBe('diskFailed');
+    expect(tracker.onHeartbeat(heartbeat(1, { diskSyncMs: TIMEOUT_MS }), 1)).toBe('alive');
   });
 
   test('a heartbeat with another epoch is ignored', () => {
     const tracker = sessions();
-    expect(tracker.heard(heartbeat(1, { brokerEpoch: brokerEpoch(9) }), 1400)).toBe('unknown');
+    expect(tracker.onHeartbeat(heartbeat(1, { brokerEpoch: brokerEpoch(9) }), 1400)).toBe(
+      'unknown',
+    );
     expect(tick(tracker, 0, 1500)).toContain('1 at 1500');
   });
 
@@ -82,9 +84,9 @@ describe('sessions', () => {
     const tracker = sessions();
     tracker.registered(id(1), brokerEpoch(11), logIndex(20), 100);
     const now = { brokerEpoch: brokerEpoch(11) };
-    tracker.heard(heartbeat(1, { ...now, metadataIndex: logIndex(19) }), 200);
+    tracker.onHeartbeat(heartbeat(1, { ...now, metadataIndex: logIndex(19) }), 200);
     expect(tracker.isCaughtUp(id(1), brokerEpoch(11))).toBe(false);
-    tracker.heard(heartbeat(1, { ...now, metadataIndex: logIndex(20) }), 300);
+    tracker.onHeartbeat(heartbeat(1, { ...now, metadataIndex: logIndex(20) }), 300);
     expect(tracker.isCaughtUp(id(1), brokerEpoch(11))).toBe(true);
     expect(tracker.isCaughtUp(id(1), brokerEpoch(1))).toBe(false);
   });
@@ -94,7 +96,7 @@ describe('sessions', () => {
     expect(tracker.isGone(id(9), false, 0)).toBe(true);
     expect(tracker.isGone(id(1), false, 100)).toBe(false);
     expect(tracker.isGone(id(1), true, 100)).toBe(true);
-    tracker.heard(heartbeat(1), 200);
+    tracker.onHeartbeat(heartbeat(1), 200);
     expect(tracker.isGone(id(1), true, 300)).toBe(false);
     tracker.disconnected(id(1), brokerEpoch(1));
     expect(tracker.isGone(id(1), true, 300)).toBe(true);
@@ -142,7 +144,7 @@ describe('hand-back', () => {
   test('waits until the preferred replica has been in sync for the delay', () => {
     const cluster = returned();
     const schedule = new HandBackSchedule(options);
-    schedule.takeOver(cluster.image, 0);
+    schedule.onBecomeActive(cluster.image, 0);
     expect(schedule.nextDeadlineMs()).toBeUndefined();
     schedule.observe(join(cluster, 3), cluster.image, 1000);
     expect(schedule.nextDeadlineMs()).toBe(3000);
@@ -154,7 +156,7 @@ describe('hand-back', () => {
     const cluster = new Cluster().start(1, 2, 3);
     cluster.create('t', { assignment: [ids(1, 2, 3)] });
     const schedule = new HandBackSchedule(options);
-    schedule.takeOver(cluster.image, 0);
+    schedule.onBecomeActive(cluster.image, 0);
     const act = (run: () => void, nowMs: number): void => {
       const before = cluster.image;
       run();
@@ -172,7 +174,7 @@ describe('hand-back', () => {
   test('restarts the delay if the replica leaves the in-sync set meanwhile', () => {
     const cluster = returned();
     const schedule = new HandBackSchedule(options);
-    schedule.takeOver(cluster.image, 0);
+    schedule.onBecomeActive(cluster.image, 0);
     schedule.observe(join(cluster, 0), cluster.image, 1000);
     const { id: topicId } = cluster.topic('t');
     const left = cluster.apply([
@@ -197,7 +199,7 @@ describe('hand-back', () => {
     const cluster = returned();
     for (let partition = 0; partition < 5; partition++) join(cluster, partition);
     const schedule = new HandBackSchedule(options);
-    schedule.takeOver(cluster.image, 0);
+    schedule.onBecomeActive(cluster.image, 0);
     const rounds: string[] = [];
     for (let now = 0; now < 4000; now += 50) {
       const due = schedule.due(now);

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { decideAction, isFrozenRefusal, refusalByState } from '#compiled/topics/topic-state';
+import { decideAction, isFrozenTopicError, topicStateError } from '#compiled/topics/topic-state';
 import { Cluster } from './cluster.ts';
 
 const [[, ...ACTIONS], ...ROWS] = `
@@ -48,7 +48,7 @@ test.each([
   ['rewinding', 'progress', 'COORDINATOR_LOAD_IN_PROGRESS', '"m" is rewinding topic "t"'],
   ['frozen', 'append', 'POLICY_VIOLATION', '"t" has topic.frozen=true'],
 ] as const)('a topic that is %s refuses to %s with %s', (state, action, code, text) => {
-  const refusal = refusalByState(...topicIn(state), action, 'do that');
+  const refusal = topicStateError(...topicIn(state), action, 'do that');
   expect(refusal).toEqual({ code, message: expect.stringContaining(text) });
-  expect(isFrozenRefusal(refusal)).toBe(state === 'frozen');
+  expect(isFrozenTopicError(refusal)).toBe(state === 'frozen');
 });

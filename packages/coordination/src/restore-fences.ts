@@ -20,7 +20,7 @@ import type { ShareGroup } from './groups/share-group.ts';
 import type { TopicCatalog } from './groups/topic-catalog.ts';
 import type { CoordinatorRecord } from './shard.ts';
 import type { TransactionTable } from './transactions/transaction-table.ts';
-import { cutOff } from './transactions/transitions.ts';
+import { fencePermanently } from './transactions/transitions.ts';
 
 /**
  * How much a restore from a backup adds to each group epoch. Members rejoin under their old ids,
@@ -30,7 +30,7 @@ const EPOCHS_PASSED = 10_000;
 
 /** Returns records that fence all transactional producers, since a restore may have lost their latest writes. */
 export const fenceProducers = (table: TransactionTable, wallMs: number): CoordinatorRecord[] =>
-  [...table.all].flatMap(([id, known]) => table.recordsFor(id, cutOff(known, wallMs)));
+  [...table.all].flatMap(([id, known]) => table.recordsFor(id, fencePermanently(known, wallMs)));
 
 /** The groups and members in one partition of `__consumer_offsets` that was restored from a backup. */
 export class RestoredGroups {

@@ -79,7 +79,7 @@ export interface Decision<Response, Notice> {
   readonly notices: readonly Notice[];
 }
 
-export const NOTHING: Decision<never, never> = { records: [], replies: [], notices: [] };
+export const EMPTY_DECISION: Decision<never, never> = { records: [], replies: [], notices: [] };
 
 export interface ReplayedAt {
   readonly offset: number;
@@ -90,7 +90,7 @@ export interface ReplayedAt {
 }
 
 /** The kinds of state, such as a new group, that a request would create. They are checked against memory limits. */
-export interface NewState {
+export interface CreatedState {
   readonly kinds: readonly StateKind[];
   /** True if an existing client adds to its state. It gets a higher memory limit than a new one. Default: false. */
   readonly isGrowth?: boolean;
@@ -110,7 +110,7 @@ export interface Shard<Request, Response, Notice> {
    * this broker is certain that it is still the coordinator. Writes do not need this, because a
    * deposed coordinator cannot commit them. Default: false.
    */
-  needsLatest?(request: Request): boolean;
+  needsFreshState?(request: Request): boolean;
   /**
    * Whether the request is served even while no controller is reachable. Its reply then waits until
    * the partition's followers confirm that this broker still leads. Default: false.
@@ -127,14 +127,14 @@ export interface Shard<Request, Response, Notice> {
    * Returns what a request would add to memory, such as a new group, so that memory limits can be
    * checked first. If it returns undefined, no limit is checked.
    */
-  newState?(request: Request): NewState | undefined;
+  createdState?(request: Request): CreatedState | undefined;
   /**
    * Whether clients never retry this request, such as LeaveGroup. If the coordinator cannot handle
    * it now, it queues the request and handles it when it can. Default: false.
    */
-  isSentOnce?(request: Request): boolean;
+  isNeverRetried?(request: Request): boolean;
   /** Called when the caller no longer waits for its reply. */
-  forget(call: CallId): void;
+  abandonCall(call: CallId): void;
   /** Called when `nextDeadlineMs` has passed. */
   tick(now: Now): Decision<Response, Notice>;
   /** Returns the monotonic time at which `tick` is next due, or undefined if there is no deadline. */

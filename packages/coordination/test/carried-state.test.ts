@@ -3,7 +3,7 @@ import { uuidFromBytes } from '@relevo/base/ids';
 import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { expect, test } from 'vitest';
 import { SESSIONS_TOPIC, RETAINED_TOPIC, unpackEntry } from '../src/carried/entries.ts';
-import { StateFold } from '../src/carried/state-fold.ts';
+import { MirroredStateBuilder } from '../src/carried/state-fold.ts';
 import { Outbox } from '../src/mqtt/outbox.ts';
 import { Table } from '../src/mqtt/table.ts';
 import { WillIndex } from '../src/mqtt/will-index.ts';
@@ -13,13 +13,13 @@ import { TransactionTable } from '../src/transactions/transaction-table.ts';
 const id = uuidFromBytes(new Uint8Array(16).fill(1));
 const AT = { offset: 0, timestampMs: 0, producerId: -1, producerEpoch: 0 };
 
-const changesOf = (fold: StateFold, topics = [{ id, storageName: 'orders' }]) =>
+const changesOf = (fold: MirroredStateBuilder, topics = [{ id, storageName: 'orders' }]) =>
   [...new Map(fold.changes(topics, new Map())).values()].map(
     (value) => value && unpackEntry(value),
   );
 
 test('an offset in a transaction counts once its commit is decided, and only in a selected topic', () => {
-  const fold = new StateFold(() => true);
+  const fold = new MirroredStateBuilder(() => true);
   const value = {
     offset: 9,
     leaderEpoch: 3,
@@ -58,7 +58,7 @@ test('an offset in a transaction counts once its commit is decided, and only in 
 });
 
 test('a carried outbox repeats its batch as the same producer, unless the log refuses that', () => {
-  const fold = new StateFold(() => true);
+  const fold = new MirroredStateBuilder(() => true);
   const lane = { topic: 'orders', partition: 0 };
   const entry = (clientId: string) => ({
     ...lane,
@@ -79,7 +79,8 @@ test('a carried outbox repeats its batch as the same producer, unless the log re
     records.forEach(({ key, value }) => outbox.replay(String(Buffer.from(key)), value));
   replay(outbox.add(entry('stale')));
   const adoption = { entries: changesOf(fold), topics: new Map([['copy', { name: 'orders' }]]) };
-  for (let attempt = 0; attempt < 2; attempt++) replay([...outbox.adopt(adoption as never)].flat());
+  for (let attempt = 0; attempt < 2; attempt++)
+    replay([...outbox.importEntries(adoption as never)].flat());
   const next = (more) => {
     const request = { lane, producer: { id: 8, epoch: 0 }, bytesMax: 100, ...more };
     const { producer, entries } = outbox.nextBatch(request, 1 as never).replies[0].outcome.response;

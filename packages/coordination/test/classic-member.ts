@@ -1,6 +1,6 @@
 /** A member of a classic group, as Kafka's consumers behave. */
 import type { JoinGroup, JoinGroupAnswer, SyncGroupAnswer } from '#compiled/groups/classic-calls';
-import type { MemberClaim } from '#compiled/groups/group-calls';
+import type { ClaimedMembership } from '#compiled/groups/group-calls';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import type { Asked, Coordinator } from './coordinator.ts';
 
@@ -32,7 +32,7 @@ export class ClassicMember {
     this.options = options;
   }
 
-  get claim(): MemberClaim {
+  get claim(): ClaimedMembership {
     return {
       group: this.options.group ?? 'billing',
       memberId: this.id,

@@ -1,6 +1,10 @@
 /** Runs a group shard as the broker does, on a log in memory and a clock that tests move. */
 import type { ErrorCode } from '@relevo/base/errors';
-import type { GroupCalls, GroupDescription, GroupNotice } from '#compiled/groups/group-calls';
+import type {
+  GroupCalls,
+  GroupDescription,
+  HeartbeatNowNotice,
+} from '#compiled/groups/group-calls';
 import type { GroupSettings } from '#compiled/groups/group-settings';
 import type { GroupCallKind, GroupRequest } from '#compiled/groups/group-shard';
 import { GroupShard } from '#compiled/groups/group-shard';
@@ -50,7 +54,7 @@ export class Topics implements TopicCatalog {
     return this.#topics.get(name);
   }
 
-  storedAs(name: string): CatalogTopic | undefined {
+  findByStorageName(name: string): CatalogTopic | undefined {
     return this.find(name);
   }
 
@@ -88,7 +92,7 @@ export class Coordinator {
   /** All records that were ever written. */
   readonly log: CoordinatorRecord[] = [];
   /** Members that were told to send a heartbeat, since the last look. */
-  notices: GroupNotice[] = [];
+  notices: HeartbeatNowNotice[] = [];
   /** The number of markers written. `failOver` does not know transactions. */
   markers = 0;
   nowMs = 0;
@@ -204,7 +208,7 @@ export class Coordinator {
     this.advance(0);
   }
 
-  #apply(decision: Decision<unknown, GroupNotice>): void {
+  #apply(decision: Decision<unknown, HeartbeatNowNotice>): void {
     const at = { timestampMs: this.now.wallMs, producerId: -1, producerEpoch: -1 };
     for (const record of decision.records) {
       this.shard.replay(record, { ...at, ...decision.producer, offset: this.log.length });

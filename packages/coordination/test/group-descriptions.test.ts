@@ -14,6 +14,6 @@ test.each(['describeGroup', 'fetchOffsets'])(
   '%s shows offsets, so a coordinator that may have been replaced must not answer it',
   (kind) => {
     const request = { kind, request: { groupId: 'billing' } } as GroupRequest;
-    expect(new Coordinator().shard.needsLatest(request)).toBe(true);
+    expect(new Coordinator().shard.needsFreshState(request)).toBe(true);
   },
 );

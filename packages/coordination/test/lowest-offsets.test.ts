@@ -20,7 +20,7 @@ const TOPICS = new Map(
 );
 const catalog: TopicCatalog = {
   find: (name) => TOPICS.get(name),
-  storedAs: (name) => TOPICS.get(name),
+  findByStorageName: (name) => TOPICS.get(name),
   isHidden: () => false,
   byId: (id) => [...TOPICS.values()].find(({ topicId }) => topicId === id),
   names: () => TOPICS.keys(),

@@ -178,6 +178,6 @@ test.each([
 ])(
   "only a member's own leave outlasts a coordinator's refusal: %s (%#)",
   (kind, request, isKept) => {
-    expect(new Coordinator().shard.isSentOnce({ kind, request } as never)).toBe(isKept);
+    expect(new Coordinator().shard.isNeverRetried({ kind, request } as never)).toBe(isKept);
   },
 );

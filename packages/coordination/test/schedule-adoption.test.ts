@@ -1,5 +1,5 @@
 import { ScheduleShard } from '@relevo/coordination/schedules/schedule-shard';
-import { declared } from '@relevo/coordination/schedules/stored-schedule';
+import { applyDeclaration } from '@relevo/coordination/schedules/stored-schedule';
 import { expect, test } from 'vitest';
 
 test.for([
@@ -25,11 +25,11 @@ test.for([
   };
   const topics = new Map([['id', { topicId: 'id', name: 't' }]]);
   const notes = [];
-  const steps = shard.adopt({
+  const steps = shard.importState({
     phase: 'promoting',
     topics,
     copies: topics,
-    entries: [{ type: 'schedule', ...declared(undefined, wanted, 0, nextTime) }],
+    entries: [{ type: 'schedule', ...applyDeclaration(undefined, wanted, 0, nextTime) }],
     note: (text, subject) => notes.push(`${text}: ${subject}`),
   });
   for (const record of [...steps].flat()) shard.replay(record);

@@ -3,7 +3,7 @@ import { PRODUCER_EPOCH_MAX } from '#compiled/transactions/transaction';
 import type { ProducerIdentity, TransactionResult } from '#compiled/transactions/transaction';
 import type {
   AddPartitions,
-  MarkerOrder,
+  WriteMarkersRequest,
   TransactionRequest,
   TransactionResponse,
 } from '#compiled/transactions/transaction-calls';
@@ -24,7 +24,7 @@ const at = (producerEpoch: number, producerId = FIRST): ProducerIdentity => ({
 
 /** Runs a shard. Calls return the response, `ok`, an error code, or `waits`. */
 class Coordinator {
-  readonly orders: MarkerOrder[] = [];
+  readonly orders: WriteMarkersRequest[] = [];
   /** Compacted. */
   readonly log = new Map<string, CoordinatorRecord>();
   appends = 0;
@@ -119,7 +119,7 @@ class Coordinator {
     return answers;
   }
 
-  #apply({ records, replies, notices }: Decision<TransactionResponse, MarkerOrder>): void {
+  #apply({ records, replies, notices }: Decision<TransactionResponse, WriteMarkersRequest>): void {
     if (records.length > 0) this.appends += 1;
     for (const record of records) {
       this.#shard.replay(record);

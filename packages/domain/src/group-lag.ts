@@ -51,7 +51,7 @@ interface Blocker {
 }
 
 /** Lists the open transactions that block these partitions. `places` has texts such as `orders-0 at offset 7`. */
-export function blockers(
+export function blockingTransactions(
   partitions: readonly { topic: string; partition: number; blockedBy?: Blocker | undefined }[],
 ): (Blocker & { places: string[] })[] {
   const found = new Map<number, Blocker & { places: string[] }>();

@@ -9,7 +9,11 @@ const AHEAD_MS = 86_400_000;
  * the last five years, in seconds or milliseconds. Undefined if it is a plausible offset. For several partitions,
  * `logEnd` is the highest of their ends.
  */
-export function mistakenTimeMs(offset: number, logEnd: number, nowMs: number): number | undefined {
+export function timeMistakenForOffsetMs(
+  offset: number,
+  logEnd: number,
+  nowMs: number,
+): number | undefined {
   if (offset <= logEnd) return undefined;
   return [offset, offset * 1000].find((ms) => ms >= nowMs - PAST_MS && ms <= nowMs + AHEAD_MS);
 }

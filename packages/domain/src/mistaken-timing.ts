@@ -26,17 +26,17 @@ export function timingWarning({ everyMs, cron = '', timeZone = '' }: Timing): st
   // Half hours, hours and days in seconds are multiples of 1,800. Meant as ms, they are odd intervals such as 86.4 s.
   if (everyMs !== undefined && everyMs % 1800 === 0 && everyMs % 1000 !== 0)
     return `everyMs ${everyMs} looks like seconds, but ticks every ${everyMs / 1000} s: for ${everyMs / 3600} h, write ${everyMs * 1000}`;
-  return [dialectWarning(cron), zoneWarning(timeZone)].filter(Boolean).join('; ') || undefined;
+  return [cronDialectWarning(cron), zoneWarning(timeZone)].filter(Boolean).join('; ') || undefined;
 }
 
 /** Adds the `warning` to a listed schedule, if it needs one. */
-export function withWarning(schedule: Schedule): Schedule {
+export function withTimingWarning(schedule: Schedule): Schedule {
   const warning = timingWarning(schedule);
   return warning === undefined ? schedule : { ...schedule, warning };
 }
 
 /** Recognizes the dialects of Amazon EventBridge and Quartz by their `?`, which stands for either the day or the weekday. */
-export function dialectWarning(cron: string): string | undefined {
+export function cronDialectWarning(cron: string): string | undefined {
   const fields = cron.trim().split(/\s+/);
   const endsWithYear = fields.length === 6 && (fields[2] === '?' || fields[4] === '?');
   const own = endsWithYear ? fields.slice(0, 5) : fields;

@@ -55,7 +55,7 @@ export const MQTT_PAGE_DEFAULT = 100;
 export const MQTT_PAGE_MAX = 1_000;
 
 /** Describes where a client connects from. An entry without an address stands for a shared subscription. */
-export const originText = ({ address, version }: MqttClient): string =>
+export const clientOriginText = ({ address, version }: MqttClient): string =>
   address === '' ? 'as a shared subscription' : `from ${address}, with MQTT ${version}`;
 
 /** Sums a client's lag over its partitions. Returns undefined if the lag of any partition is unknown. */

@@ -17,7 +17,7 @@ export function parseSubscription(
 }
 
 /** Whether an MQTT topic filter covers another filter or a topic name. For example, `a/#` covers `a/+` and `a/b`. */
-export function covers(filter: string, other: string): boolean {
+export function filterCovers(filter: string, other: string): boolean {
   if (hides(filter, other)) return false;
   const levels = filter.split('/');
   const others = other.split('/');
@@ -30,7 +30,7 @@ export function covers(filter: string, other: string): boolean {
 }
 
 /** Whether any MQTT topic name matches both filters. For example, `a/+` and `+/b` both match `a/b`. */
-export function overlap(one: string, other: string): boolean {
+export function filtersOverlap(one: string, other: string): boolean {
   if (hides(one, other) || hides(other, one)) return false;
   const ones = one.split('/');
   const others = other.split('/');

@@ -39,7 +39,7 @@ export function validateMqttRule({
  * special characters such as `/`, `+` or `#` is handled on the safe side: an allow rule then
  * matches nothing (undefined), and a deny rule matches everything from that level on.
  */
-export function filterFor(
+export function fillFilterPlaceholders(
   { name, deny }: Pick<Acl, 'name' | 'deny'>,
   user: string,
   clientId: string,

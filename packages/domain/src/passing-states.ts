@@ -13,18 +13,19 @@ const ADVICE = 'try again shortly';
 /** The backoff for retrying after a transient error. It is long, because each attempt may query a whole cluster. */
 const RETRY: RetryPolicy = { initialMs: 100, maxMs: 1_000 };
 
-export const isPassing = (text: string): boolean => text.includes(ADVICE);
+export const isTransientProblem = (text: string): boolean => text.includes(ADVICE);
 
 /** Marks an error text as transient, by adding the advice to try again. */
-export const passing = (text: string): string => (isPassing(text) ? text : `${text}; ${ADVICE}`);
+export const markTransient = (text: string): string =>
+  isTransientProblem(text) ? text : `${text}; ${ADVICE}`;
 
 /** Appends "try again shortly" to an error message if its code is retriable. */
-export const refusalText = (code: ErrorCode, text: string): string =>
-  ERRORS[code].retriable && code !== 'CORRUPT_MESSAGE' ? passing(text) : text;
+export const withRetryAdvice = (code: ErrorCode, text: string): string =>
+  ERRORS[code].retriable && code !== 'CORRUPT_MESSAGE' ? markTransient(text) : text;
 
 /** Returns an error's message, which is marked as transient if the error is retriable. */
-export const problemOf = (error: unknown): string =>
-  error instanceof ApiError ? refusalText(error.code, error.message) : messageOf(error);
+export const problemTextOf = (error: unknown): string =>
+  error instanceof ApiError ? withRetryAdvice(error.code, error.message) : messageOf(error);
 
 interface Patience<Result> {
   /** How long to keep retrying, counted from the first attempt. */
@@ -34,7 +35,7 @@ interface Patience<Result> {
 }
 
 /** Retries `attempt` for up to `waitMs` while it throws or reports a transient error. Returns its last outcome. */
-export async function waitOut<Result>(
+export async function retryWhileTransient<Result>(
   { clock, random }: Pick<Ports, 'clock' | 'random'>,
   { waitMs, sleep, problemsOf = () => [] }: Patience<Result>,
   attempt: () => Promise<Result>,
@@ -42,9 +43,9 @@ export async function waitOut<Result>(
   const endMs = clock.monotonicMs() + waitMs;
   for (let round = 0; ; round++) {
     const outcome = attempt();
-    const problems = await outcome.then(problemsOf, (error: unknown) => [problemOf(error)]);
+    const problems = await outcome.then(problemsOf, (error: unknown) => [problemTextOf(error)]);
     const leftMs = endMs - clock.monotonicMs();
-    if (leftMs <= 0 || !problems.some(isPassing)) return outcome;
+    if (leftMs <= 0 || !problems.some(isTransientProblem)) return outcome;
     await sleep(Math.min(backoffMs(RETRY, round, random), leftMs));
   }
 }

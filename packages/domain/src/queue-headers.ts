@@ -29,13 +29,13 @@ export const JOB_RESULT_BYTES_MAX: number = 16 * 1024;
 export const JOB_ERROR_LENGTH_MAX = 500;
 
 /** The errors that a broker stores for an attempt that no worker has ended. Workers recognize these texts. */
-export const ABANDONED: Readonly<Record<'byWorker' | 'byLock', string>> = {
+export const ABANDONED_JOB_ERRORS: Readonly<Record<'byWorker' | 'byLock', string>> = {
   byWorker: 'the worker left or died before it acknowledged the job',
   byLock: 'the lock ran out before the worker acknowledged the job',
 };
 
 /** The words with which a worker is told of a cancellation. Workers recognize this text. */
-export const JOB_CANCELLED = 'the job was cancelled';
+export const JOB_CANCELLED_MESSAGE = 'the job was cancelled';
 
 /** All names in `DEAD_LETTER_HEADERS` start with this. */
 export const DEAD_LETTER_HEADER_PREFIX = 'relevo-dead-letter-';
@@ -62,5 +62,5 @@ export const DEAD_LETTER_HEADERS = {
 export type DeadLetterReason = 'rejected' | 'out-of-attempts';
 
 /** The warning for whoever combines order per key with several topics, such as one topic for each priority. */
-export const ORDER_WARNING =
+export const KEY_ORDER_WARNING =
   'ordering holds within each topic: send all jobs of a key to the same one, or they can overlap and overtake each other';

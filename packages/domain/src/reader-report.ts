@@ -85,7 +85,7 @@ export const problemsOf = (members: readonly Member[]): ReaderProblem[] => {
 };
 
 /** Removes from a member's report the places in topics that the caller may not see. */
-export function withVisibleReport<Described extends Member>(
+export function withoutUnauthorizedTopics<Described extends Member>(
   member: Described,
   sees: (topic: string) => boolean,
 ): Described {

@@ -10,5 +10,5 @@ export const REPLACED_STATES = ['waiting', 'started', 'finished'] as const;
 export type ReplacedState = (typeof REPLACED_STATES)[number];
 
 /** The warning for whoever sends an id again after its job was cancelled. */
-export const CANCELLED_ID =
+export const CANCELLED_ID_WARNING =
   'no job was added, because this id belongs to a job that was cancelled: use a new id, or a jobId, which a cancellation frees';

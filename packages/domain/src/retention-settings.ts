@@ -46,7 +46,7 @@ export interface SettingChange {
  * Says in words how a change makes the cluster keep less, such as "retention.ms keeps records for 7 ms instead of for
  * 7 d". Undefined if it keeps as much or more, or if the setting is about something else.
  */
-export function shorteningText({ name, before, after }: SettingChange): string | undefined {
+export function retentionReductionText({ name, before, after }: SettingChange): string | undefined {
   const meaning = lossOf(name, before.trim().toLowerCase(), after.trim().toLowerCase());
   return meaning === undefined ? undefined : `${name} ${meaning}`;
 }

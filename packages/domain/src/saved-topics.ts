@@ -15,4 +15,4 @@ const SAVED = /^stranded\.(?:whole\.|tail\.)?\d{8}T\d{6}-[\da-f]{1,4}\.(.+)/;
  * A failover saves truncated records in a topic named `stranded.TIME-RANDOM.ORIGIN`. This returns
  * ORIGIN: the name of the truncated topic, or its id if the name was too long.
  */
-export const originOfSaved = (topic: string): string | undefined => SAVED.exec(topic)?.[1];
+export const originOfStrandedTopic = (topic: string): string | undefined => SAVED.exec(topic)?.[1];

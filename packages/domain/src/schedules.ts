@@ -9,7 +9,7 @@ export const TICK_HEADERS = { schedule: 'relevo-schedule', time: 'relevo-schedul
 export const MISSED_AFTER_MS = 60_000;
 
 /** The `problem` of a schedule that has already passed a time that lies in the future. */
-export const WAITS_FOR_CLOCK: string =
+export const WAITS_FOR_CLOCK_PROBLEM: string =
   'it has already run at a later time than the clock shows, and waits so that no tick repeats: ' +
   'check the clocks; if they are right, remove the schedule and declare it again';
 

@@ -12,27 +12,29 @@ export const CONTEXT_SETTING = 'confluent.schema.validation.context.name';
 
 export const contextOf = (subject: string): string => /^:\.[^:]+:/.exec(subject)?.[0] ?? '';
 
-export const unqualified = (subject: string): string => subject.slice(contextOf(subject).length);
+export const unqualifiedSubject = (subject: string): string =>
+  subject.slice(contextOf(subject).length);
 
 /** Puts a subject into `context`, unless it names a context itself. */
-export const qualified = (context: string, subject: string): string =>
+export const qualifiedSubject = (context: string, subject: string): string =>
   /^:[.*]/.test(subject) ? subject : context + subject;
 
 /** Removes `:.:`, with which Confluent's API can name the default context. */
 export const withoutDefaultContext = (subject: string): string => subject.replace(/^:\.:/, '');
 
 /** Converts a schema registry context's name to its subject prefix: `prod` or `.prod` to `:.prod:`, `.` to ''. */
-export const contextNamed = (name: string): string =>
+export const contextPrefixOf = (name: string): string =>
   withoutDefaultContext(`:.${name.replace(/^:?\.?|:$/g, '')}:`);
 
 /** Parses the topic setting that selects a schema registry context. Returns undefined if it is unset or `default`. */
-export const contextSetTo = (value: string | undefined): string | undefined =>
-  !value || value === 'default' ? undefined : contextNamed(value);
+export const parseContextSetting = (value: string | undefined): string | undefined =>
+  !value || value === 'default' ? undefined : contextPrefixOf(value);
 
 export const contextName = (context: string): string => context.slice(1, -1) || '.';
 
 /** Prefixes the subject of each schema reference with `context`, such as `:.prod:`, unless it already has one. */
-export const referencesIn = <Reference extends { readonly subject: string }>(
+export const qualifyReferences = <Reference extends { readonly subject: string }>(
   context: string,
   references: readonly Reference[],
-): Reference[] => references.map((to) => ({ ...to, subject: qualified(context, to.subject) }));
+): Reference[] =>
+  references.map((to) => ({ ...to, subject: qualifiedSubject(context, to.subject) }));

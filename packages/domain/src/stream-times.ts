@@ -22,7 +22,7 @@ const NO_TIME = -1;
 const DATE_MAX_MS = 8.64e15;
 
 /** Returns the event time that each input partition has reached. Only inputs of windows or timers are included. */
-export function partitionTimes(
+export function partitionEventTimes(
   stores: readonly StoredStore[],
   offsets: readonly CommittedOffset[],
 ): PartitionTime[] {

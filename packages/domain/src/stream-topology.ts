@@ -140,7 +140,7 @@ export function parseTopology(json: string): StoredTopology | undefined {
 }
 
 /** A flowchart in Mermaid's syntax. */
-export function mermaidOf(steps: readonly StoredStep[]): string {
+export function mermaidFlowchartOf(steps: readonly StoredStep[]): string {
   const lines = ['flowchart TD'];
   const topics = new Map<string, string>();
   const topicNode = (topic: string): string => {

@@ -92,7 +92,7 @@ export function checkPosition(
 
 /** Returns the topic's failovers, promotions and restores since timeline `id`; undefined if `id` is unknown. */
 export function forksSince(topic: TopicHistory, id: string): readonly Ancestor[] | undefined {
-  const at = idsOf(topic).indexOf(id);
+  const at = timelineIdsOf(topic).indexOf(id);
   return at < 0 ? undefined : topic.timeline.ancestors.slice(at);
 }
 
@@ -100,14 +100,14 @@ export function forksSince(topic: TopicHistory, id: string): readonly Ancestor[]
  * A topic gets a new timeline id at each failover or restore. This returns all those ids, oldest
  * first. It includes the topic id, which older clients save in place of a timeline id.
  */
-export function idsOf({ topicId, timeline }: TopicHistory): string[] {
+export function timelineIdsOf({ topicId, timeline }: TopicHistory): string[] {
   const earlier = new Set([...timeline.ancestors.map(({ id }) => id), topicId]);
   earlier.delete(timeline.id);
   return [...earlier, timeline.id];
 }
 
 /** Creates the timeline after a failover or restore. It shares the history of `parent` up to the offsets in `fork`. */
-export function branch(parent: Timeline, id: string, fork: Fork): Timeline {
+export function branchTimeline(parent: Timeline, id: string, fork: Fork): Timeline {
   const { ends, stables, committed, isConsistent } = fork;
   const ancestors = [
     ...parent.ancestors.map((one) => ({ ...one, ...earlierOf(one, fork) })),

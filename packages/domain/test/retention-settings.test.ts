@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { mistakenTimeMs } from '@relevo/domain/mistaken-time';
-import { shorteningText } from '@relevo/domain/retention-settings';
+import { timeMistakenForOffsetMs } from '@relevo/domain/mistaken-time';
+import { retentionReductionText } from '@relevo/domain/retention-settings';
 
 test.each([
   ['retention.ms', '604800000', '7', 'keeps records for 7 ms instead of for 7 d'],
@@ -12,7 +12,7 @@ test.each([
   ['cleanup.policy', 'delete', 'compact', 'keeps only the latest'],
   ['group.protects.retention', 'true', ' FALSE', 'that a group has not read'],
 ])('%s from %s to %s keeps less', (name, before, after, words) => {
-  expect(shorteningText({ name, before, after })).toContain(words);
+  expect(retentionReductionText({ name, before, after })).toContain(words);
 });
 
 test.each([
@@ -23,14 +23,14 @@ test.each([
   ['cleanup.policy', 'compact,delete', 'compact'],
   ['topic.frozen', 'true', 'false'],
 ])('%s from %s to %s does not keep less', (name, before, after) => {
-  expect(shorteningText({ name, before, after })).toBeUndefined();
+  expect(retentionReductionText({ name, before, after })).toBeUndefined();
 });
 
 test('a number is taken for a time only if it is recent and past the end of the log', () => {
   const nowMs = 1_799_042_246_000;
-  expect(mistakenTimeMs(1_799_038_646_000, 20, nowMs)).toBe(1_799_038_646_000);
-  expect(mistakenTimeMs(1_799_038_646, 20, nowMs)).toBe(1_799_038_646_000);
-  expect(mistakenTimeMs(1_799_038_646, 1_799_038_646, nowMs)).toBeUndefined();
+  expect(timeMistakenForOffsetMs(1_799_038_646_000, 20, nowMs)).toBe(1_799_038_646_000);
+  expect(timeMistakenForOffsetMs(1_799_038_646, 20, nowMs)).toBe(1_799_038_646_000);
+  expect(timeMistakenForOffsetMs(1_799_038_646, 1_799_038_646, nowMs)).toBeUndefined();
   for (const offset of [21, 999_999_999, 9_999_999_999, Number.MAX_SAFE_INTEGER])
-    expect(mistakenTimeMs(offset, 20, nowMs)).toBeUndefined();
+    expect(timeMistakenForOffsetMs(offset, 20, nowMs)).toBeUndefined();
 });

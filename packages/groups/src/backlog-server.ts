@@ -11,12 +11,12 @@ import { BatchFilter } from '@relevo/record/batch-filter';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import { openRecords } from '@relevo/record/records';
+import { openRecordCursor } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
-import type { HeldPartition, PartitionIo } from '@relevo/replicas/partition-io';
+import type { HostedPartition, PartitionIo } from '@relevo/replicas/partition-io';
 import { checkCount } from '@relevo/services/core/request-limits';
 
-export const POSITIONS_MAX = 1_000;
+export const BACKLOG_POSITIONS_MAX = 1_000;
 /**
  * The most bytes that one lag query reads from logs to find the timestamps of a group's oldest
  * unread records. For the remaining partitions, it returns offsets without timestamps.
@@ -51,11 +51,11 @@ export class BacklogServer {
   }
 
   async find(positions: readonly BacklogPosition[]): Promise<Backlog[]> {
-    checkCount('positions', positions.length, POSITIONS_MAX);
+    checkCount('positions', positions.length, BACKLOG_POSITIONS_MAX);
     const found: Backlog[] = [];
     const room = { bytes: READ_BYTES_MAX };
     const untilMs = this.#deps.clock.monotonicMs() + STORE_WAIT_MS;
-    let open: ReadonlyMap<HeldPartition, BacklogTransaction> | undefined;
+    let open: ReadonlyMap<HostedPartition, BacklogTransaction> | undefined;
     for (const [at, position] of positions.entries()) {
       const led = this.#deps.partitions.led(position);
       if (led === undefined) continue;
@@ -67,7 +67,7 @@ export class BacklogServer {
       const isRead = position.offset < 0 || from >= highWatermark;
       const read = (): Promise<Unread> => this.#firstUnread(position, from, room);
       const isLocal = from >= led.localLogStartOffset;
-      const unread = isRead ? {} : await (isLocal ? read() : this.#inTime(untilMs, read));
+      const unread = isRead ? {} : await (isLocal ? read() : this.#withDeadline(untilMs, read));
       found.push({ ...bounds, ...unread });
       if (at % POSITIONS_PER_TURN === POSITIONS_PER_TURN - 1) {
         await nextTurn(this.#deps.timers);
@@ -80,7 +80,7 @@ export class BacklogServer {
    * Runs `read`, but gives an empty result if it has not finished by `untilMs`. The read then goes
    * on, and fills the cache for the next call.
    */
-  async #inTime(untilMs: number, read: () => Promise<Unread>): Promise<Unread> {
+  async #withDeadline(untilMs: number, read: () => Promise<Unread>): Promise<Unread> {
     const { clock, timers } = this.#deps;
     const leftMs = untilMs - clock.monotonicMs();
     if (leftMs < 1) return {};
@@ -92,7 +92,7 @@ export class BacklogServer {
     });
   }
 
-  #oldestOpen(): ReadonlyMap<HeldPartition, BacklogTransaction> {
+  #oldestOpen(): ReadonlyMap<HostedPartition, BacklogTransaction> {
     const newestFirst = this.#deps.partitions.openTransactions().toReversed();
     return new Map(
       newestFirst.map(({ held, producerId, transaction: { firstOffset, startedMs } }) => [
@@ -148,7 +148,7 @@ export class BacklogServer {
     try {
       const { baseTimestamp } = readBatchHeader(batch);
       if (!withKey) return { timestampMs: baseTimestamp };
-      const cursor = await openRecords(batch, 0, this.#deps.codecs, DECOMPRESSED_BYTES_MAX);
+      const cursor = await openRecordCursor(batch, 0, this.#deps.codecs, DECOMPRESSED_BYTES_MAX);
       while (cursor.next()) {
         if (cursor.offset < offset) continue;
         return {

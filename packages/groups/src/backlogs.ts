@@ -2,8 +2,8 @@
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { AskBacklogs, Backlog, BacklogPosition } from '@relevo/node/peers/backlog-calls';
-import { POSITIONS_MAX } from './backlog-server.ts';
+import type { FetchBacklogs, Backlog, BacklogPosition } from '@relevo/node/peers/backlog-calls';
+import { BACKLOG_POSITIONS_MAX } from './backlog-server.ts';
 
 export interface PartitionOfTopic {
   readonly topic: string;
@@ -21,15 +21,15 @@ export type LogEnds = Pick<
 >;
 export type UnreadRecord = Pick<Backlog, 'timestampMs' | 'key' | 'emptyTo' | 'recordOffset'>;
 
-export interface BacklogsDeps {
-  readonly ask: AskBacklogs;
+export interface BacklogClientDeps {
+  readonly ask: FetchBacklogs;
   readonly image: () => ClusterImage;
 }
 
-export class Backlogs {
-  readonly #deps: BacklogsDeps;
+export class BacklogClient {
+  readonly #deps: BacklogClientDeps;
 
-  constructor(deps: BacklogsDeps) {
+  constructor(deps: BacklogClientDeps) {
     this.#deps = deps;
   }
 
@@ -94,8 +94,10 @@ export class Backlogs {
   async #call(leader: BrokerId, positions: readonly BacklogPosition[]): Promise<Backlog[]> {
     const backlogs: Backlog[] = [];
     try {
-      for (let at = 0; at < positions.length; at += POSITIONS_MAX) {
-        backlogs.push(...(await this.#deps.ask(leader, positions.slice(at, at + POSITIONS_MAX))));
+      for (let at = 0; at < positions.length; at += BACKLOG_POSITIONS_MAX) {
+        backlogs.push(
+          ...(await this.#deps.ask(leader, positions.slice(at, at + BACKLOG_POSITIONS_MAX))),
+        );
       }
     } catch {
       // The error is ignored: partitions without an answer are missing from the result.

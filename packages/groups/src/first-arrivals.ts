@@ -7,7 +7,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { LogEnds, PartitionOfTopic, ReadPosition } from './backlogs.ts';
-import type { LogOffsets } from './log-offsets.ts';
+import type { LogOffsetLookup } from './log-offsets.ts';
 
 /** The most offset-by-timestamp requests to partition leaders in one computation of consumer lag. */
 const LOOK_UPS_MAX = 100;
@@ -20,14 +20,14 @@ interface Arrival {
   readonly highWatermark: number;
 }
 
-export class FirstArrivals {
-  readonly #offsets: Pick<LogOffsets, 'find'>;
+export class TimestampOffsetCache {
+  readonly #offsets: Pick<LogOffsetLookup, 'find'>;
   /** Caches offset-by-timestamp lookups, by partition and timestamp, during one computation of consumer lag. */
   #known = new Map<string, Arrival>();
   #earlier: ReadonlyMap<string, Arrival> = new Map();
   #lookUps = 0;
 
-  constructor(offsets: Pick<LogOffsets, 'find'>) {
+  constructor(offsets: Pick<LogOffsetLookup, 'find'>) {
     this.#offsets = offsets;
   }
 

@@ -11,41 +11,41 @@ import type {
   GroupDescription,
   OffsetRefusal,
 } from '@relevo/coordination/groups/group-calls';
-import { withVisibleReport } from '@relevo/domain/reader-report';
-import type { GroupHost } from '@relevo/node/coordinators/group-host';
-import type { Access } from '@relevo/services/core/access';
+import { withoutUnauthorizedTopics } from '@relevo/domain/reader-report';
+import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
+import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { Operation } from '@relevo/services/core/operations';
 import { checkCount } from '@relevo/services/core/request-limits';
 import type { GroupService } from './group-service.ts';
-import type { GroupStatus, GroupStatuses } from './group-status.ts';
-import type { LogOffsets } from './log-offsets.ts';
-import { ResetPlanner, checkPlans, exactOffsets } from './reset-planner.ts';
-import type { Named, OffsetReset, ResetPartition } from './reset-planner.ts';
+import type { GroupStatus, GroupStatusCalculator } from './group-status.ts';
+import type { LogOffsetLookup } from './log-offsets.ts';
+import { OffsetResetPlanner, checkResetPlans, explicitOffsets } from './reset-planner.ts';
+import type { NamedTopicPartitions, OffsetReset, ResetPartition } from './reset-planner.ts';
 
 /** Limit for the offsets in one call to the coordinator, which writes them as one batch. */
 const OFFSETS_PER_COMMIT = 2_000;
 
 export interface GroupAdminDeps {
   readonly image: () => ClusterImage;
-  readonly access: Access;
-  readonly groups: Pick<GroupHost, 'call' | 'callHere' | 'locate'>;
+  readonly access: AccessControl;
+  readonly groups: Pick<GroupCoordinatorAccess, 'call' | 'callHere' | 'locate'>;
   readonly groupService: GroupService;
   /**
    * Deletes a share group. It is needed here because Kafka's DeleteGroups covers all group types.
    */
   readonly deleteShareGroup: (caller: Caller, group: string) => Promise<void>;
-  readonly statuses: GroupStatuses;
-  readonly offsets: Pick<LogOffsets, 'find'>;
+  readonly statuses: GroupStatusCalculator;
+  readonly offsets: Pick<LogOffsetLookup, 'find'>;
 }
 
 export class GroupAdmin {
   readonly #deps: GroupAdminDeps;
-  readonly #planner: ResetPlanner;
+  readonly #planner: OffsetResetPlanner;
 
   constructor(deps: GroupAdminDeps) {
     this.#deps = deps;
-    this.#planner = new ResetPlanner(deps);
+    this.#planner = new OffsetResetPlanner(deps);
   }
 
   async describe(
@@ -71,7 +71,7 @@ export class GroupAdmin {
         : { ...at, blockedBy: { ...blockedBy, transactionalId: undefined } };
     });
     const sees = (topic: string): boolean => access.allows(caller, 'describeGroup', 'topic', topic);
-    const members = status.members.map((member) => withVisibleReport(member, sees));
+    const members = status.members.map((member) => withoutUnauthorizedTopics(member, sees));
     return { ...status, members, partitions, coordinator };
   }
 
@@ -104,7 +104,7 @@ export class GroupAdmin {
   async deleteOffsets(
     caller: Caller,
     group: string,
-    topics: readonly Named[],
+    topics: readonly NamedTopicPartitions[],
   ): Promise<readonly OffsetRefusal[]> {
     this.#check(caller, 'deleteOffsets', group, topics);
     checkCount('topics', topics.length);
@@ -157,8 +157,8 @@ export class GroupAdmin {
       return plans.map((plan) => ({ ...plan, message: plan.message || note }));
     }
     this.#check(caller, operation, group, plans);
-    checkPlans(plans);
-    const exact = exactOffsets(to);
+    checkResetPlans(plans);
+    const exact = explicitOffsets(to);
     const commit = this.#commit(
       group,
       plans.map(({ topic, partition, after: offset }): CommittedOffset => {
@@ -185,7 +185,7 @@ export class GroupAdmin {
     caller: Caller,
     operation: Operation,
     group: string,
-    topics: readonly Pick<Named, 'topic'>[],
+    topics: readonly Pick<NamedTopicPartitions, 'topic'>[],
   ): void {
     const { access } = this.#deps;
     access.check(caller, operation, 'group', group);

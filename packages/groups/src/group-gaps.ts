@@ -17,7 +17,7 @@ interface Gap {
   readonly to: number;
 }
 
-export class GroupGaps {
+export class MissedRecordsReporter {
   readonly #logger: Logger;
   readonly #missed: Counter;
   /**
@@ -44,7 +44,7 @@ export class GroupGaps {
       const gaps = gapsOf(status, this.#known.get(status.group));
       if (gaps.size === 0) continue;
       known.set(status.group, gaps);
-      this.#tell(status, gaps);
+      this.#report(status, gaps);
     }
     this.#known = known;
   }
@@ -53,7 +53,7 @@ export class GroupGaps {
    * Counts and logs the records that were deleted before the group read them. If an already
    * reported range has grown, the additional records are counted, but not logged.
    */
-  #tell({ group, members }: GroupStatus, gaps: ReadonlyMap<string, Gap>): void {
+  #report({ group, members }: GroupStatus, gaps: ReadonlyMap<string, Gap>): void {
     const fresh: Gap[] = [];
     let records = 0;
     for (const gap of gaps.values()) {

@@ -1,7 +1,7 @@
 /** The members that have a stream to this broker, because it coordinates their groups. */
 import type { StreamEvents } from '@relevo/base/ports';
 import type { MemberInEpoch, RenewalAnswers } from '@relevo/coordination/groups/group-calls';
-import type { Groups } from '@relevo/node/coordinators/groups';
+import type { GroupCoordinators } from '@relevo/node/coordinators/groups';
 import type { Caller } from '@relevo/services/core/caller';
 import { ENTRIES_PER_TURN, checkCount } from '@relevo/services/core/request-limits';
 import { MemberStream } from './member-stream.ts';
@@ -19,19 +19,22 @@ import type {
  */
 const RENEWAL_WAIT_MS = 100;
 
-export interface GroupMembersDeps extends MemberStreamDeps {
-  readonly groups: Groups;
+export interface GroupMemberStreamsDeps extends MemberStreamDeps {
+  readonly groups: GroupCoordinators;
 }
 
-export class GroupMembers implements MemberRegistry {
-  readonly #deps: GroupMembersDeps;
+export class GroupMemberStreams implements MemberRegistry {
+  readonly #deps: GroupMemberStreamsDeps;
   /** The latest stream of each member, by group and member id. */
   readonly #members = new Map<string, MemberStream>();
   readonly #partitions = new Map<MemberStream, number>();
   /** The members that have disconnected, and that the coordinator has not removed yet. */
-  readonly #away = new Map<string, { stream: MemberStream; partition: number | undefined }>();
+  readonly #disconnected = new Map<
+    string,
+    { stream: MemberStream; partition: number | undefined }
+  >();
 
-  constructor(deps: GroupMembersDeps) {
+  constructor(deps: GroupMemberStreamsDeps) {
     this.#deps = deps;
     deps.groups.watch({
       notify: (notice) => this.#members.get(keyOf(notice))?.notify(),
@@ -40,8 +43,8 @@ export class GroupMembers implements MemberRegistry {
         // This broker no longer coordinates these groups, so forget which members are disconnected.
         // They may reconnect to the new coordinator, and must not be removed if the groups move
         // back here.
-        for (const [key, away] of this.#away) {
-          if (away.partition === partition) this.#away.delete(key);
+        for (const [key, away] of this.#disconnected) {
+          if (away.partition === partition) this.#disconnected.delete(key);
         }
       },
     });
@@ -66,7 +69,7 @@ export class GroupMembers implements MemberRegistry {
 
   joined(stream: MemberStream, member: StreamMember): void {
     this.#members.set(keyOf(member), stream);
-    this.#away.delete(keyOf(member));
+    this.#disconnected.delete(keyOf(member));
     const partition = this.#deps.groups.partitionOf(member.group);
     if (partition !== undefined) this.#partitions.set(stream, partition);
   }
@@ -84,7 +87,7 @@ export class GroupMembers implements MemberRegistry {
     for (const member of members) {
       if (!access.allows(caller, 'joinGroup', 'group', member.group)) continue;
       const stream = this.#members.get(keyOf(member));
-      const partition = stream?.hear(caller, nowMs) ? this.#partitions.get(stream) : undefined;
+      const partition = stream?.markAlive(caller, nowMs) ? this.#partitions.get(stream) : undefined;
       if (partition === undefined) continue;
       const others = byPartition.get(partition);
       if (others === undefined) byPartition.set(partition, [member]);
@@ -113,15 +116,15 @@ export class GroupMembers implements MemberRegistry {
     const key = keyOf(member);
     if (this.#members.get(key) !== stream) return;
     this.#members.delete(key);
-    if (isAway) this.#away.set(key, { stream, partition });
+    if (isAway) this.#disconnected.set(key, { stream, partition });
   }
 
   isAway(stream: MemberStream, member: StreamMember): boolean {
-    return this.#away.get(keyOf(member))?.stream === stream;
+    return this.#disconnected.get(keyOf(member))?.stream === stream;
   }
 
   told(stream: MemberStream, member: StreamMember): void {
-    if (this.isAway(stream, member)) this.#away.delete(keyOf(member));
+    if (this.isAway(stream, member)) this.#disconnected.delete(keyOf(member));
   }
 
   /**

@@ -21,9 +21,9 @@ import type { GroupDescription } from '@relevo/coordination/groups/group-calls';
 import { totalLag } from '@relevo/domain/group-lag';
 import { problemsOf } from '@relevo/domain/reader-report';
 import type { ReaderProblem, ReaderReport } from '@relevo/domain/reader-report';
-import type { GroupHost } from '@relevo/node/coordinators/group-host';
-import { GroupGaps } from './group-gaps.ts';
-import type { GroupStatus, GroupStatuses, PartitionStatus } from './group-status.ts';
+import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
+import { MissedRecordsReporter } from './group-gaps.ts';
+import type { GroupStatus, GroupStatusCalculator, PartitionStatus } from './group-status.ts';
 import type { LagHistory } from './lag-history.ts';
 
 /** Limit for the partitions that get metric series of their own, over all groups. */
@@ -54,8 +54,8 @@ export interface GroupMonitorDeps {
   readonly timers: Timers;
   readonly logger: Logger;
   readonly metrics: Metrics;
-  readonly groups: Pick<GroupHost, 'listHere' | 'callHere'>;
-  readonly statuses: GroupStatuses;
+  readonly groups: Pick<GroupCoordinatorAccess, 'listHere' | 'callHere'>;
+  readonly statuses: GroupStatusCalculator;
   readonly lagHistory?: LagHistory | undefined;
 }
 
@@ -82,7 +82,7 @@ export class GroupMonitor {
   readonly #options: GroupMonitorOptions;
   readonly #rebalanceSeconds: Histogram;
   readonly #waitSeconds: Histogram;
-  readonly #gaps: GroupGaps;
+  readonly #missedRecords: MissedRecordsReporter;
   #statuses: readonly GroupStatus[] = [];
   #queues: readonly Reporting[] = [];
   /** By group, the start time of the last rebalance that the metrics have counted. */
@@ -96,7 +96,7 @@ export class GroupMonitor {
     this.#options = options;
     this.#startedMs = deps.clock.wallMs();
     const { metrics } = deps;
-    this.#gaps = new GroupGaps(deps);
+    this.#missedRecords = new MissedRecordsReporter(deps);
     this.#rebalanceSeconds = metrics.histogram(
       'relevo_group_rebalance_seconds',
       'How long rebalances took, of the groups coordinated here.',
@@ -113,7 +113,7 @@ export class GroupMonitor {
   }
 
   start(): void {
-    this.#later();
+    this.#schedule();
   }
 
   close(): void {
@@ -121,12 +121,12 @@ export class GroupMonitor {
     this.#timer?.cancel();
   }
 
-  #later(waitMs: number = this.#options.intervalMs): void {
+  #schedule(waitMs: number = this.#options.intervalMs): void {
     if (this.#isClosed) return;
     const { clock, timers, logger } = this.#deps;
     this.#timer = timers.after(waitMs, () => {
       const startedMs = clock.monotonicMs();
-      this.#look()
+      this.#sample()
         .catch((error: unknown) => {
           logger.warn('the lag of groups is not known', { reason: messageOf(error) });
         })
@@ -134,12 +134,12 @@ export class GroupMonitor {
           const tookMs = clock.monotonicMs() - startedMs;
           const size = this.#statuses.reduce((sum, group) => sum + 1 + group.partitions.length, 0);
           const workMs = Math.min(tookMs, size * WORK_PER_PARTITION_MS_MAX);
-          this.#later(Math.max(this.#options.intervalMs, PAUSE_FACTOR * workMs));
+          this.#schedule(Math.max(this.#options.intervalMs, PAUSE_FACTOR * workMs));
         });
     });
   }
 
-  async #look(): Promise<void> {
+  async #sample(): Promise<void> {
     const { groups, timers } = this.#deps;
     const statuses: GroupStatus[] = [];
     let some: GroupDescription[] = [];
@@ -174,7 +174,7 @@ export class GroupMonitor {
     this.#counted = counted;
     this.#queues = queues.sort((a, b) => (a.group < b.group ? -1 : 1));
     this.#statuses = statuses.sort((a, b) => (a.group < b.group ? -1 : 1));
-    this.#gaps.review(this.#statuses);
+    this.#missedRecords.review(this.#statuses);
     this.#deps.lagHistory?.record(statuses, this.#deps.clock.wallMs());
   }
 

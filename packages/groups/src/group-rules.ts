@@ -19,9 +19,9 @@ import type {
   TopicPartitions,
 } from '@relevo/coordination/groups/group-calls';
 import type { TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
-import type { CallOfGroup } from '@relevo/node/coordinators/group-host';
-import type { Access } from '@relevo/services/core/access';
-import { actorOf } from '@relevo/services/core/caller';
+import type { SingleGroupCallKind } from '@relevo/node/coordinators/group-host';
+import type { AccessControl } from '@relevo/services/core/access';
+import { auditActorOf } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
 import type { Operation } from '@relevo/services/core/operations';
 import { checkCount } from '@relevo/services/core/request-limits';
@@ -29,8 +29,8 @@ import { checkCount } from '@relevo/services/core/request-limits';
 /**
  * The group coordinator calls that clients may make. The excluded calls are internal to brokers.
  */
-export type ClientCall = Exclude<
-  CallOfGroup,
+export type ClientGroupCall = Exclude<
+  SingleGroupCallKind,
   | 'copyOffsets'
   | 'commitInTransaction'
   | 'memberDisconnected'
@@ -39,11 +39,11 @@ export type ClientCall = Exclude<
   | 'unlockShareGroup'
 >;
 
-export type Send<Kind extends ClientCall> = (
+export type SendToCoordinator<Kind extends ClientGroupCall> = (
   request: GroupCalls[Kind][0],
 ) => Promise<GroupCalls[Kind][1]>;
 
-interface Rule<Kind extends ClientCall> {
+interface Rule<Kind extends ClientGroupCall> {
   readonly operation: Operation;
   /** Whether the audit log records the call. Default: no. */
   readonly isAdministrative?: true;
@@ -54,18 +54,18 @@ interface Rule<Kind extends ClientCall> {
   readonly run?: (
     request: GroupCalls[Kind][0],
     rights: TopicRights,
-    send: Send<Kind>,
+    send: SendToCoordinator<Kind>,
     catalog: TopicCatalog,
   ) => Promise<GroupCalls[Kind][1]>;
 }
 
-export const RULES: { readonly [Kind in ClientCall]: Rule<Kind> } = {
+export const GROUP_CALL_ACL_RULES: { readonly [Kind in ClientGroupCall]: Rule<Kind> } = {
   joinGroup: { operation: 'joinGroup' },
   syncGroup: { operation: 'joinGroup' },
   classicHeartbeat: { operation: 'joinGroup' },
   leaveGroup: { operation: 'removeMember' },
   deleteGroup: { operation: 'deleteGroup', isAdministrative: true },
-  commitOffsets: { operation: 'commitOffsets', run: commitAllowed },
+  commitOffsets: { operation: 'commitOffsets', run: commitAuthorizedOffsets },
   consumerHeartbeat: {
     operation: 'joinGroup',
     run: async (request, rights, send) => {
@@ -99,7 +99,7 @@ export const RULES: { readonly [Kind in ClientCall]: Rule<Kind> } = {
     operation: 'fetchOffsets',
     run: async (request, rights, send) => {
       rights.check(request.topics?.map(({ topic }) => topic));
-      return (await fetchAllowed(request, rights, send)).offsets;
+      return (await fetchAuthorizedOffsets(request, rights, send)).offsets;
     },
   },
   deleteOffsets: {
@@ -152,8 +152,8 @@ export class TopicRights {
   /** Returns the authorization error for a topic, or undefined if the operation is allowed. */
   readonly refusal: (topic: string) => ApiError | undefined;
 
-  constructor(access: Access, caller: Caller, operation: Operation) {
-    this.actor = actorOf(caller);
+  constructor(access: AccessControl, caller: Caller, operation: Operation) {
+    this.actor = auditActorOf(caller);
     this.allows = ({ topic }) => access.allows(caller, operation, 'topic', topic);
     this.refusal = (topic) => access.refusal(caller, operation, 'topic', topic);
   }
@@ -181,7 +181,7 @@ export class TopicRights {
  * Commits the offsets of the topics on which the caller has the right. Returns the offsets that
  * were refused, here or by the coordinator.
  */
-export async function commitAllowed<Commit extends CommitOffsets>(
+export async function commitAuthorizedOffsets<Commit extends CommitOffsets>(
   request: Commit,
   rights: TopicRights,
   send: (allowed: Commit) => Promise<readonly OffsetRefusal[]>,
@@ -197,17 +197,17 @@ export async function commitAllowed<Commit extends CommitOffsets>(
   return offsets.length === 0 ? refusals : refusals.concat(await send({ ...request, offsets }));
 }
 
-export interface AllowedOffsets {
+export interface AuthorizedOffsets {
   readonly offsets: readonly FetchedOffset[];
   /** The named topics that the caller may not describe. */
   readonly refusals: ReadonlyMap<string, ApiError>;
 }
 
-export async function fetchAllowed(
+export async function fetchAuthorizedOffsets(
   request: FetchOffsets,
   rights: TopicRights,
-  send: Send<'fetchOffsets'>,
-): Promise<AllowedOffsets> {
+  send: SendToCoordinator<'fetchOffsets'>,
+): Promise<AuthorizedOffsets> {
   checkCount('partitions', entriesIn(request.topics));
   const refusals = rights.refusals(request.topics ?? []);
   return { offsets: (await send(request)).filter(rights.allows), refusals };

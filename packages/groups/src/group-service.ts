@@ -11,17 +11,17 @@ import type {
 } from '@relevo/coordination/groups/group-calls';
 import type { TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
 import type { LocalCallOptions, LocatedCoordinator } from '@relevo/node/coordinators/coordinators';
-import type { GroupHost, ListedGroups } from '@relevo/node/coordinators/group-host';
-import { isPassedOn } from '@relevo/node/peers/calls/groups';
-import type { PassedOnCall } from '@relevo/node/peers/calls/groups';
-import type { Access } from '@relevo/services/core/access';
+import type { GroupCoordinatorAccess, ListedGroups } from '@relevo/node/coordinators/group-host';
+import { isForwardedGroupCall } from '@relevo/node/peers/calls/groups';
+import type { ForwardedGroupCall } from '@relevo/node/peers/calls/groups';
+import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import { RULES, TopicRights, fetchAllowed } from './group-rules.ts';
-import type { AllowedOffsets, ClientCall, Send } from './group-rules.ts';
+import { GROUP_CALL_ACL_RULES, TopicRights, fetchAuthorizedOffsets } from './group-rules.ts';
+import type { AuthorizedOffsets, ClientGroupCall, SendToCoordinator } from './group-rules.ts';
 
 export interface GroupServiceDeps {
-  readonly access: Access;
-  readonly groups: GroupHost;
+  readonly access: AccessControl;
+  readonly groups: GroupCoordinatorAccess;
   readonly catalog: TopicCatalog;
 }
 
@@ -32,13 +32,13 @@ export class GroupService {
    * A variant of this service that, where possible, forwards a request to the group's coordinator
    * instead of answering NOT_COORDINATOR.
    */
-  readonly passingOn: GroupService;
+  readonly forwarding: GroupService;
   readonly #deps: GroupServiceDeps;
 
   constructor(deps: GroupServiceDeps, passesOn = false) {
     this.catalog = deps.catalog;
     this.#deps = deps;
-    this.passingOn = passesOn ? this : new GroupService(deps, true);
+    this.forwarding = passesOn ? this : new GroupService(deps, true);
   }
 
   /** Finds the coordinator of a group. Creates `__consumer_offsets` on first use. */
@@ -48,7 +48,7 @@ export class GroupService {
   }
 
   /** Authorizes a call, and runs it on whichever broker coordinates the group. */
-  call<Kind extends ClientCall & PassedOnCall>(
+  call<Kind extends ClientGroupCall & ForwardedGroupCall>(
     caller: Caller,
     kind: Kind,
     request: GroupCalls[Kind][0],
@@ -60,7 +60,7 @@ export class GroupService {
    * Authorizes a call, and runs it on this broker. Rejects with NOT_COORDINATOR if another broker
    * coordinates the group.
    */
-  callHere<Kind extends ClientCall>(
+  callHere<Kind extends ClientGroupCall>(
     caller: Caller,
     kind: Kind,
     request: GroupCalls[Kind][0],
@@ -74,9 +74,9 @@ export class GroupService {
    * which the caller is not authorized does not fail the other topics. As in Kafka, a share
    * group has no offsets, and no error: monitors ask about each group that is listed.
    */
-  async fetchOffsetsHere(caller: Caller, request: FetchOffsets): Promise<AllowedOffsets> {
+  async fetchOffsetsHere(caller: Caller, request: FetchOffsets): Promise<AuthorizedOffsets> {
     const rights = this.#rights(caller, 'fetchOffsets', request.group);
-    return fetchAllowed(request, rights, (allowed) =>
+    return fetchAuthorizedOffsets(request, rights, (allowed) =>
       this.#here('fetchOffsets', allowed).catch((error: unknown) => {
         if (error instanceof ApiError && error.code === 'GROUP_ID_NOT_FOUND') return [];
         throw error;
@@ -106,37 +106,37 @@ export class GroupService {
    * Authorizes a call, and passes the allowed part of the request to `send`, which must deliver it
    * to the coordinator.
    */
-  async callWith<Kind extends ClientCall>(
+  async callWith<Kind extends ClientGroupCall>(
     caller: Caller,
     kind: Kind,
     request: GroupCalls[Kind][0],
-    send: Send<Kind>,
+    send: SendToCoordinator<Kind>,
   ): Promise<GroupCalls[Kind][1]> {
     const rights = this.#rights(caller, kind, request.group);
-    const { run, isAdministrative } = RULES[kind];
+    const { run, isAdministrative } = GROUP_CALL_ACL_RULES[kind];
     const outcome = run?.(request, rights, send, this.catalog) ?? send(request);
     return isAdministrative ? this.#deps.access.audited(caller, kind, request, outcome) : outcome;
   }
 
-  #here<Kind extends ClientCall>(
+  #here<Kind extends ClientGroupCall>(
     kind: Kind,
     request: GroupCalls[Kind][0],
     options?: LocalCallOptions,
   ): Promise<GroupCalls[Kind][1]> {
     const { groups } = this.#deps;
-    if (this.passingOn !== this || !isPassedOn(kind))
+    if (this.forwarding !== this || !isForwardedGroupCall(kind))
       return groups.callHere(kind, request, options);
     // The casts are needed because narrowing `kind` does not narrow the request and response types.
-    return groups.call<PassedOnCall>(kind, request as never) as Promise<GroupCalls[Kind][1]>;
+    return groups.call<ForwardedGroupCall>(kind, request as never) as Promise<GroupCalls[Kind][1]>;
   }
 
   /**
    * Returns the caller's rights on topics for a call. Throws if the caller may not make this call
    * for the group.
    */
-  #rights(caller: Caller, kind: ClientCall, group: string): TopicRights {
+  #rights(caller: Caller, kind: ClientGroupCall, group: string): TopicRights {
     const { access } = this.#deps;
-    const { operation } = RULES[kind];
+    const { operation } = GROUP_CALL_ACL_RULES[kind];
     access.check(caller, operation, 'group', group);
     return new TopicRights(access, caller, operation);
   }
@@ -148,7 +148,7 @@ export class GroupService {
   }
 }
 
-export const clientOf = ({ clientId, address }: Caller): Client => ({
+export const clientIdentityOf = ({ clientId, address }: Caller): Client => ({
   clientId,
   host: address.replace(/:\d+$/, ''),
 });

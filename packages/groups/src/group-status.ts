@@ -23,12 +23,12 @@ import type {
   TransactionFilter,
 } from '@relevo/coordination/transactions/transaction-calls';
 import type { BacklogTransaction } from '@relevo/node/peers/backlog-calls';
-import { CLUSTER } from '@relevo/services/core/access';
+import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { positionName } from './backlogs.ts';
-import type { Backlogs, LogEnds, ReadPosition, UnreadRecord } from './backlogs.ts';
-import { FirstArrivals } from './first-arrivals.ts';
-import type { LogOffsets } from './log-offsets.ts';
+import type { BacklogClient, LogEnds, ReadPosition, UnreadRecord } from './backlogs.ts';
+import { TimestampOffsetCache } from './first-arrivals.ts';
+import type { LogOffsetLookup } from './log-offsets.ts';
 
 /**
  * The most partitions whose time lag is looked up in one round. Each look-up reads a batch, to get
@@ -58,7 +58,7 @@ export interface PartitionStatus extends PartitionDescription {
   readonly lagMs: number | undefined;
   /** An upper bound of the unread records. It is set only if their exact number is not known. */
   readonly maxLag: number | undefined;
-  readonly stall: Stall | undefined;
+  readonly stall: PartitionStall | undefined;
   readonly blockedBy: BlockingTransaction | undefined;
 }
 
@@ -67,7 +67,7 @@ interface BlockingTransaction extends BacklogTransaction {
   readonly transactionalId: string | undefined;
 }
 
-export interface Stall {
+export interface PartitionStall {
   /** When the stall began, in ms since 1970. */
   readonly sinceMs: number;
   /** The record that the group does not get past. */
@@ -79,10 +79,10 @@ export interface GroupStatus extends Omit<GroupDescription, 'partitions'> {
   readonly partitions: readonly PartitionStatus[];
 }
 
-export interface GroupStatusesDeps {
+export interface GroupStatusCalculatorDeps {
   readonly clock: Pick<Clock, 'wallMs'>;
-  readonly backlogs: Pick<Backlogs, 'ends' | 'firstUnread'>;
-  readonly offsets: Pick<LogOffsets, 'find'>;
+  readonly backlogs: Pick<BacklogClient, 'ends' | 'firstUnread'>;
+  readonly offsets: Pick<LogOffsetLookup, 'find'>;
   readonly image: () => ClusterImage;
   readonly transactionAdmin: {
     list(
@@ -95,7 +95,7 @@ export interface GroupStatusesDeps {
 interface Behind extends PartitionStatus {
   lag: number | undefined;
   lagMs: number | undefined;
-  stall: Stall | undefined;
+  stall: PartitionStall | undefined;
   maxLag: number | undefined;
   blockedBy: BlockingTransaction | undefined;
 }
@@ -117,10 +117,10 @@ type Positions = Map<Behind, ReadPosition>;
  */
 type Ends = Map<string, Map<number, LogEnds | undefined>>;
 
-export class GroupStatuses {
-  readonly #deps: GroupStatusesDeps;
+export class GroupStatusCalculator {
+  readonly #deps: GroupStatusCalculatorDeps;
   readonly #stallMs: number;
-  readonly #arrivals: FirstArrivals;
+  readonly #arrivals: TimestampOffsetCache;
   /** Caches the partitions' start and end offsets during one computation of the groups' lag. */
   #ends: Ends = new Map();
   /**
@@ -138,10 +138,10 @@ export class GroupStatuses {
   /**
    * `stallMs` is the time without progress after which a partition is stalled (`group.stall.ms`).
    */
-  constructor(deps: GroupStatusesDeps, stallMs: number) {
+  constructor(deps: GroupStatusCalculatorDeps, stallMs: number) {
     this.#deps = deps;
     this.#stallMs = stallMs;
-    this.#arrivals = new FirstArrivals(deps.offsets);
+    this.#arrivals = new TimestampOffsetCache(deps.offsets);
   }
 
   /**
@@ -292,7 +292,7 @@ export class GroupStatuses {
     const blocking = new Set(partitions.flatMap(({ blockedBy }) => blockedBy?.producerId ?? []));
     if (blocking.size === 0) return;
     const filter = { producerIds: [...blocking].slice(0, KEYS_MAX), minOpenMs: 0 };
-    const { transactions } = await this.#deps.transactionAdmin.list(CLUSTER, filter);
+    const { transactions } = await this.#deps.transactionAdmin.list(INTERNAL_CALLER, filter);
     const ids = new Map(transactions.map((found) => [found.producerId, found.transactionalId]));
     for (const at of partitions)
       at.blockedBy &&= { ...at.blockedBy, transactionalId: ids.get(at.blockedBy.producerId) };

@@ -8,29 +8,29 @@ import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
 import type { OffsetLookUp } from '@relevo/node/peers/leaders';
-import type { ReadEnd } from '@relevo/replicas/partition-io';
-import { LeaderOffsets } from '@relevo/services/relay/leader-offsets';
-import type { LeaderOffsetsDeps } from '@relevo/services/relay/leader-offsets';
+import type { ReadIsolation } from '@relevo/replicas/partition-io';
+import { LeaderOffsetLookups } from '@relevo/services/relay/leader-offsets';
+import type { LeaderOffsetLookupsDeps } from '@relevo/services/relay/leader-offsets';
 
 /** How long a look-up is retried while the partition has no leader that answers. */
 const RETRY_TIMEOUT_MS = 5_000;
 
-export const EARLIEST = -2;
-export const LATEST = -1;
+export const EARLIEST_TIMESTAMP = -2;
+export const LATEST_TIMESTAMP = -1;
 
-export interface LogOffsetsDeps extends LeaderOffsetsDeps {
+export interface LogOffsetLookupDeps extends LeaderOffsetLookupsDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly image: () => ClusterImage;
 }
 
-export class LogOffsets {
-  readonly #deps: LogOffsetsDeps;
-  readonly #leaders: LeaderOffsets;
+export class LogOffsetLookup {
+  readonly #deps: LogOffsetLookupDeps;
+  readonly #leaders: LeaderOffsetLookups;
 
-  constructor(deps: LogOffsetsDeps) {
+  constructor(deps: LogOffsetLookupDeps) {
     this.#deps = deps;
-    this.#leaders = new LeaderOffsets(deps);
+    this.#leaders = new LeaderOffsetLookups(deps);
   }
 
   /**
@@ -41,10 +41,14 @@ export class LogOffsets {
     name: string,
     partition: number,
     timestampMs: number,
-    upTo: ReadEnd = 'committed',
+    upTo: ReadIsolation = 'committed',
   ): Promise<number> {
     const spec =
-      timestampMs === EARLIEST ? 'earliest' : timestampMs === LATEST ? 'latest' : timestampMs;
+      timestampMs === EARLIEST_TIMESTAMP
+        ? 'earliest'
+        : timestampMs === LATEST_TIMESTAMP
+          ? 'latest'
+          : timestampMs;
     return this.#retried(() => this.#try(name, partition, { spec }, upTo));
   }
 
@@ -84,7 +88,7 @@ export class LogOffsets {
     name: string,
     partition: number,
     wanted: Pick<OffsetLookUp, 'spec' | 'endOfEpoch'>,
-    upTo: ReadEnd,
+    upTo: ReadIsolation,
   ): Promise<number | ApiError> {
     const topic = this.#deps.image().topicsByName.get(name);
     const known = topic?.partitions[partition];

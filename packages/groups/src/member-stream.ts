@@ -12,12 +12,12 @@ import type {
   RenewalAnswers,
 } from '@relevo/coordination/groups/group-calls';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
-import type { GroupHost } from '@relevo/node/coordinators/group-host';
+import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import type { MemberAnswer, MemberCall } from '@relevo/node/peers/calls/groups';
-import type { Access } from '@relevo/services/core/access';
-import { actorOf } from '@relevo/services/core/caller';
+import type { AccessControl } from '@relevo/services/core/access';
+import { auditActorOf } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
-import { clientOf } from './group-service.ts';
+import { clientIdentityOf } from './group-service.ts';
 import type { GroupService } from './group-service.ts';
 
 /** A member's stream is paused while this many of its requests are unanswered. */
@@ -26,7 +26,7 @@ const REQUESTS_MAX = 16;
  * If a member's stream ends after being idle for this long, a proxy or the transport may have timed
  * it out. The member may still be alive, so it is not treated as disconnected.
  */
-export const SILENCE_MS = 4_000;
+export const MEMBER_STREAM_IDLE_MS = 4_000;
 /**
  * The interval at which a member's disconnect is reported to the coordinator again, because a
  * coordinator forgets disconnects when it reloads its state.
@@ -40,8 +40,8 @@ export interface MemberStreamDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
-  readonly access: Access;
-  readonly groups: Pick<GroupHost, 'callHere'>;
+  readonly access: AccessControl;
+  readonly groups: Pick<GroupCoordinatorAccess, 'callHere'>;
   readonly groupService: GroupService;
 }
 
@@ -85,7 +85,7 @@ export class MemberStream implements StreamEvents<MemberCall> {
    * group.
    */
   #epoch: number | undefined;
-  #heardMs = 0;
+  #lastMessageMs = 0;
   #inFlight = 0;
   #hasNotice = false;
   #isBlocked = false;
@@ -103,7 +103,7 @@ export class MemberStream implements StreamEvents<MemberCall> {
   ) {
     this.#stream = stream;
     this.#caller = caller;
-    this.#client = { caller: clientOf(client), actor: actorOf(client) };
+    this.#client = { caller: clientIdentityOf(client), actor: auditActorOf(client) };
     this.#deps = deps;
     this.#registry = registry;
   }
@@ -114,10 +114,10 @@ export class MemberStream implements StreamEvents<MemberCall> {
    */
   notify(): void {
     this.#hasNotice = true;
-    this.#tellNotice();
+    this.#sendAssignmentNotice();
   }
 
-  #tellNotice(): void {
+  #sendAssignmentNotice(): void {
     if (!this.#hasNotice || this.#inFlight > 0) return;
     this.#hasNotice = false;
     this.#send({ correlationId: 0 });
@@ -130,14 +130,14 @@ export class MemberStream implements StreamEvents<MemberCall> {
   }
 
   /** Records that the member is alive. Returns false instead if the caller is not on this stream's connection. */
-  hear({ address }: Caller, nowMs: number): boolean {
+  markAlive({ address }: Caller, nowMs: number): boolean {
     if (address !== this.#caller.address) return false;
-    this.#heardMs = nowMs;
+    this.#lastMessageMs = nowMs;
     return true;
   }
 
   onMessage(call: MemberCall): void {
-    this.#heardMs = this.#deps.clock.monotonicMs();
+    this.#lastMessageMs = this.#deps.clock.monotonicMs();
     this.#inFlight += 1;
     this.#review();
     this.#ask(call).then(
@@ -158,17 +158,17 @@ export class MemberStream implements StreamEvents<MemberCall> {
 
   onEnd(): void {
     if (this.#member === undefined) return;
-    const silentMs = this.#deps.clock.monotonicMs() - this.#heardMs;
-    this.#isGone = !this.#isEnded && silentMs < SILENCE_MS;
+    const silentMs = this.#deps.clock.monotonicMs() - this.#lastMessageMs;
+    this.#isGone = !this.#isEnded && silentMs < MEMBER_STREAM_IDLE_MS;
     this.#registry.ended(this, this.#member, this.#isGone);
-    if (this.#isGone) this.#tellGone();
+    if (this.#isGone) this.#reportDisconnect();
   }
 
   /**
    * Tells the coordinator that the member has disconnected. Does nothing while requests are
    * pending, because a heartbeat response may still change the member epoch that must be reported.
    */
-  #tellGone(): void {
+  #reportDisconnect(): void {
     const member = this.#member;
     if (this.#inFlight > 0 || member === undefined) return;
     if (this.#epoch === undefined || !this.#registry.isAway(this, member)) {
@@ -177,27 +177,27 @@ export class MemberStream implements StreamEvents<MemberCall> {
     }
     const request = { ...member, memberEpoch: this.#epoch };
     this.#deps.groups.callHere('memberDisconnected', request).then(
-      (isStillThere) => this.#tellAgain(member, isStillThere),
+      (isStillThere) => this.#retryDisconnectReport(member, isStillThere),
       (error: unknown) => {
         // Retry reporting the member's disconnect, unless the group has a new coordinator, which
         // will remove the member when its session times out.
         const isLoading = error instanceof ApiError && error.code !== 'NOT_COORDINATOR';
-        this.#tellAgain(member, isLoading);
+        this.#retryDisconnectReport(member, isLoading);
       },
     );
   }
 
-  #tellAgain(member: StreamMember, isNeeded: boolean): void {
-    if (isNeeded) this.#deps.timers.after(TELL_EVERY_MS, () => this.#tellGone());
+  #retryDisconnectReport(member: StreamMember, isNeeded: boolean): void {
+    if (isNeeded) this.#deps.timers.after(TELL_EVERY_MS, () => this.#reportDisconnect());
     else this.#registry.told(this, member);
   }
 
   #answer(response: MemberAnswer): void {
     this.#inFlight -= 1;
     this.#send(response);
-    this.#tellNotice();
+    this.#sendAssignmentNotice();
     this.#review();
-    if (this.#isGone) this.#tellGone();
+    if (this.#isGone) this.#reportDisconnect();
     else if (this.#isHalfClosed && this.#inFlight === 0) this.#stream.end();
   }
 

@@ -24,7 +24,7 @@ export interface LogBounds {
   readonly atTime: number;
 }
 
-export interface Planned {
+export interface PlannedOffset {
   readonly after: number;
   /** A remark for the operator, such as that the wanted offset is outside the log. May be empty. */
   readonly note: string;
@@ -34,12 +34,12 @@ export interface Planned {
  * Computes one partition's new offset in an offset reset. `committed` is its current offset, if
  * any. `exact` is the requested offset, if the reset lists one for each partition.
  */
-export function planReset(
+export function planOffsetReset(
   target: ResetTarget,
   committed: number | undefined,
   bounds: LogBounds,
   exact?: number,
-): Planned | { readonly refused: string } {
+): PlannedOffset | { readonly refused: string } {
   const { earliest, latest, atTime } = bounds;
   switch (target.kind) {
     case 'earliest':
@@ -61,7 +61,7 @@ export function planReset(
   }
 }
 
-function within(wanted: number, earliest: number, latest: number): Planned {
+function within(wanted: number, earliest: number, latest: number): PlannedOffset {
   if (wanted < earliest) {
     return { after: earliest, note: `the log starts at ${earliest}, not ${wanted}` };
   }

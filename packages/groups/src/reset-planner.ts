@@ -5,15 +5,15 @@ import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicPartitions } from '@relevo/coordination/groups/group-calls';
 import { checkCount } from '@relevo/services/core/request-limits';
-import { EARLIEST, LATEST } from './log-offsets.ts';
-import type { LogOffsets } from './log-offsets.ts';
-import { planReset } from './reset-plan.ts';
+import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from './log-offsets.ts';
+import type { LogOffsetLookup } from './log-offsets.ts';
+import { planOffsetReset } from './reset-plan.ts';
 import type { ExactOffset, LogBounds, ResetTarget } from './reset-plan.ts';
 
 /** The most partitions whose offsets are looked up concurrently for an offset reset. */
 const LOOK_UPS_MAX = 500;
 
-export type Named = Pick<TopicPartitions, 'topic' | 'partitions'>;
+export type NamedTopicPartitions = Pick<TopicPartitions, 'topic' | 'partitions'>;
 
 export interface OffsetReset {
   readonly group: string;
@@ -21,7 +21,7 @@ export interface OffsetReset {
    * The topics to reset; an empty list means all for which the group has offsets. A topic with an
    * empty partition list stands for all its partitions.
    */
-  readonly topics: readonly Named[];
+  readonly topics: readonly NamedTopicPartitions[];
   readonly to: ResetTarget;
   /** Whether to apply the reset. If false, it is only planned. */
   readonly execute: boolean;
@@ -42,15 +42,15 @@ export interface ResetPartition {
 
 type PresentOffset = Pick<ExactOffset, 'topic' | 'partition' | 'offset'>;
 
-export interface ResetPlannerDeps {
+export interface OffsetResetPlannerDeps {
   readonly image: () => ClusterImage;
-  readonly offsets: Pick<LogOffsets, 'find'>;
+  readonly offsets: Pick<LogOffsetLookup, 'find'>;
 }
 
-export class ResetPlanner {
-  readonly #deps: ResetPlannerDeps;
+export class OffsetResetPlanner {
+  readonly #deps: OffsetResetPlannerDeps;
 
-  constructor(deps: ResetPlannerDeps) {
+  constructor(deps: OffsetResetPlannerDeps) {
     this.#deps = deps;
   }
 
@@ -61,7 +61,7 @@ export class ResetPlanner {
   ): Promise<readonly ResetPartition[]> {
     checkTarget(to);
     const known = byName(present);
-    const exact = exactOffsets(to);
+    const exact = explicitOffsets(to);
     const wanted = this.#wanted(topics, to, present);
     checkCount('partitions', wanted.length);
     const plans: ResetPartition[] = [];
@@ -71,7 +71,7 @@ export class ResetPlanner {
         const before = known.get(name)?.offset;
         try {
           const bounds = await this.#bounds(topic, partition, to);
-          const planned = planReset(to, before, bounds, exact.get(name)?.offset);
+          const planned = planOffsetReset(to, before, bounds, exact.get(name)?.offset);
           if (!('refused' in planned)) {
             const { after, note: message } = planned;
             return { topic, partition, before, after, error: 'NONE', message } as const;
@@ -90,7 +90,7 @@ export class ResetPlanner {
   }
 
   #wanted(
-    topics: readonly Named[],
+    topics: readonly NamedTopicPartitions[],
     to: ResetTarget,
     present: readonly PresentOffset[],
   ): readonly { readonly topic: string; readonly partition: number }[] {
@@ -123,16 +123,16 @@ export class ResetPlanner {
   async #bounds(topic: string, partition: number, to: ResetTarget): Promise<LogBounds> {
     const { offsets } = this.#deps;
     const atTime =
-      to.kind === 'time' ? await offsets.find(topic, partition, to.timestampMs) : LATEST;
+      to.kind === 'time' ? await offsets.find(topic, partition, to.timestampMs) : LATEST_TIMESTAMP;
     const [earliest, latest] = await Promise.all([
-      offsets.find(topic, partition, EARLIEST),
-      offsets.find(topic, partition, LATEST),
+      offsets.find(topic, partition, EARLIEST_TIMESTAMP),
+      offsets.find(topic, partition, LATEST_TIMESTAMP),
     ]);
     return { earliest, latest, atTime };
   }
 }
 
-export function checkPlans(plans: readonly ResetPartition[]): void {
+export function checkResetPlans(plans: readonly ResetPartition[]): void {
   const failed = plans.find(({ error }) => error !== 'NONE');
   if (failed === undefined) return;
   const { topic, partition, error, message } = failed;
@@ -146,7 +146,7 @@ export function checkPlans(plans: readonly ResetPartition[]): void {
  * Returns the offsets that an offset reset lists explicitly, keyed by `partitionName`. The map is
  * empty for other kinds of reset, such as to a time.
  */
-export const exactOffsets = (to: ResetTarget): ReadonlyMap<string, ExactOffset> =>
+export const explicitOffsets = (to: ResetTarget): ReadonlyMap<string, ExactOffset> =>
   byName(to.kind === 'exact' ? to.offsets : []);
 
 const byName = <Offset extends PresentOffset>(offsets: readonly Offset[]): Map<string, Offset> =>

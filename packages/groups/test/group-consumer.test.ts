@@ -4,13 +4,13 @@ import type { Ports } from '@relevo/base/ports';
 import type { Relevo } from '@relevo/client';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { BrokerCalls } from '@relevo/node/peers/broker-calls';
-import { oldGroupCall } from '@relevo/node/peers/old-group-calls';
+import { legacyGroupCall } from '@relevo/node/peers/old-group-calls';
 import {
   GroupAdminService,
   groupSubscribe,
   groupSubscription,
 } from '@relevo/rpc/gen/client/groups';
-import { Access, CLUSTER } from '@relevo/services/core/access';
+import { AccessControl, INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { ConsumeRequest } from '@relevo/services/relay/records';
 import { SimulatedCluster, addressOf, hostOf } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
@@ -36,15 +36,15 @@ class Caller {
     const groups = {
       locate: () => Promise.resolve({ brokerId: COORDINATOR }),
       call: (kind: string, request: unknown) =>
-        oldGroupCall(brokerCalls)(COORDINATOR, { kind, request }, 5_000),
+        legacyGroupCall(brokerCalls)(COORDINATOR, { kind, request }, 5_000),
     };
     const deps = {
       ...ports,
       brokerCalls,
       image,
-      access: new Access(),
+      access: new AccessControl(),
       freshness: { isCurrent: false },
-      groupService: new GroupService({ access: new Access(), groups }),
+      groupService: new GroupService({ access: new AccessControl(), groups }),
       offsets: { find: () => new Promise<number>((resolve) => this.lookUps.push(resolve)) },
       relay: {
         consume: (_: unknown, { from }: ConsumeRequest) => {
@@ -54,7 +54,7 @@ class Caller {
       },
     };
     const request = { group: 'billing', topics: ['orders'], start: 'latest' };
-    new GroupConsumers(deps).consume(CLUSTER, request, {
+    new GroupConsumers(deps).consume(INTERNAL_CALLER, request, {
       deliver: () => true,
       end: () => undefined,
     });

@@ -1,7 +1,7 @@
 /** Records that retention has deleted before a group had read them are reported to the operator. */
 import { World } from '@relevo/simulation/world';
 import type { LogLine } from '@relevo/simulation/world';
-import { GroupGaps } from '#compiled/group-gaps';
+import { MissedRecordsReporter } from '#compiled/group-gaps';
 import type { GroupStatus } from '#compiled/group-status';
 import { expect, test } from 'vitest';
 
@@ -37,8 +37,8 @@ test('a gap is logged once per group, and its records are counted once', async (
   const world = new World({ seed: 1, onLog: (line) => lines.push(line) });
   await world.run(async () => {
     const process = world.process('broker');
-    let gaps: GroupGaps | undefined;
-    process.boot((ports) => (gaps = new GroupGaps(ports)));
+    let gaps: MissedRecordsReporter | undefined;
+    process.boot((ports) => (gaps = new MissedRecordsReporter(ports)));
     await world.until('it runs', () => gaps !== undefined, 100);
     const review = (...partitions: readonly Ends[]): [number, unknown[]] => {
       lines.length = 0;

@@ -4,12 +4,12 @@ import type {
   MemberDescription,
   PartitionDescription,
 } from '@relevo/coordination/groups/group-calls';
-import { askBacklogs } from '@relevo/node/peers/backlog-calls';
-import { Connections } from '@relevo/node/peers/connections';
-import { Backlogs } from '#compiled/backlogs';
-import { GroupStatuses } from '#compiled/group-status';
+import { fetchBacklogs } from '@relevo/node/peers/backlog-calls';
+import { BrokerConnections } from '@relevo/node/peers/connections';
+import { BacklogClient } from '#compiled/backlogs';
+import { GroupStatusCalculator } from '#compiled/group-status';
 import type { PartitionStatus } from '#compiled/group-status';
-import { planReset } from '#compiled/reset-plan';
+import { planOffsetReset } from '#compiled/reset-plan';
 import { expect, test } from 'vitest';
 import type { PartitionWorld, TestClient } from '../../server/test/partitions/partition-world.ts';
 import { TransactionWriter } from '../../server/test/partitions/transaction-writer.ts';
@@ -60,7 +60,7 @@ async function statusOf(
   description: GroupDescription,
 ): Promise<PartitionStatus> {
   const deps = { ...ports, image: () => world.image };
-  const backlogs = new Backlogs({ ...deps, ask: askBacklogs(new Connections(deps)) });
+  const backlogs = new BacklogClient({ ...deps, ask: fetchBacklogs(new BrokerConnections(deps)) });
   const find = async (topic: string, partition: number, fromMs: number): Promise<number> => {
     for (let offset = 0; ; offset++) {
       const found = await backlogs.firstUnread([{ topic, partition, offset }], { withKeys: true });
@@ -71,7 +71,7 @@ async function statusOf(
   };
   // These brokers have no transaction coordinators.
   const transactionAdmin = { list: async () => ({ transactions: [], missingBrokers: [] }) };
-  const statuses = new GroupStatuses(
+  const statuses = new GroupStatusCalculator(
     { ...deps, backlogs, transactionAdmin, offsets: { find } },
     STALL_MS,
   );
@@ -182,18 +182,21 @@ test('a leader that does not answer leaves the lag unknown, and is not waited fo
 
 test('a reset stays within the log, and says so', () => {
   const bounds = { earliest: 10, latest: 50, atTime: 30 };
-  expect(planReset({ kind: 'earliest' }, 20, bounds)).toEqual({ after: 10, note: '' });
-  expect(planReset({ kind: 'time', timestampMs: 1 }, 20, bounds)).toEqual({ after: 30, note: '' });
-  expect(planReset({ kind: 'shift', by: -5 }, 20, bounds)).toEqual({ after: 15, note: '' });
-  expect(planReset({ kind: 'shift', by: -15 }, 20, bounds)).toEqual({
+  expect(planOffsetReset({ kind: 'earliest' }, 20, bounds)).toEqual({ after: 10, note: '' });
+  expect(planOffsetReset({ kind: 'time', timestampMs: 1 }, 20, bounds)).toEqual({
+    after: 30,
+    note: '',
+  });
+  expect(planOffsetReset({ kind: 'shift', by: -5 }, 20, bounds)).toEqual({ after: 15, note: '' });
+  expect(planOffsetReset({ kind: 'shift', by: -15 }, 20, bounds)).toEqual({
     after: 10,
     note: 'the log starts at 10, not 5',
   });
-  expect(planReset({ kind: 'offset', offset: 99 }, undefined, bounds)).toEqual({
+  expect(planOffsetReset({ kind: 'offset', offset: 99 }, undefined, bounds)).toEqual({
     after: 50,
     note: 'the log ends at 50, not 99',
   });
-  const late = planReset({ kind: 'time', timestampMs: 1 }, 20, { ...bounds, atTime: -1 });
+  const late = planOffsetReset({ kind: 'time', timestampMs: 1 }, 20, { ...bounds, atTime: -1 });
   expect(late).toMatchObject({ after: 50 });
-  expect(planReset({ kind: 'shift', by: 1 }, undefined, bounds)).toHaveProperty('refused');
+  expect(planOffsetReset({ kind: 'shift', by: 1 }, undefined, bounds)).toHaveProperty('refused');
 });

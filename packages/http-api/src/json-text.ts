@@ -38,13 +38,13 @@ function membersOf(json: string): ReadonlyMap<unknown, string> {
 }
 
 /** Returns a function that gives the raw JSON text of a property or array item. Its first call scans the JSON. */
-export function lazyMembers(json: () => string): (name: string | number) => string {
+export function lazyRawMembers(json: () => string): (name: string | number) => string {
   let members: ReadonlyMap<unknown, string> | undefined;
   return (name) => (members ??= membersOf(json())).get(name) ?? '';
 }
 
 /** Returns an error text if the JSON is nested too deeply or has too many values, otherwise undefined. */
-export function excessIn(json: string): string | undefined {
+export function whyJsonTooComplex(json: string): string | undefined {
   let [values, deepest] = [0, 0];
   scan(json, (character, at, depth) => {
     if (character === ',' || ('[{'.includes(character) && !']}'.includes(json.charAt(at + 1))))
@@ -56,7 +56,7 @@ export function excessIn(json: string): string | undefined {
 }
 
 /** Whether this valid JSON is a number that a double may change. Trailing zeros, as in 1.10, are no loss. */
-export function losesDigits(json: string): boolean {
+export function losesPrecision(json: string): boolean {
   const number = Number(json);
   if (Number.isNaN(number)) return false;
   if (!/[.eE]/.test(json)) return !Number.isSafeInteger(number);

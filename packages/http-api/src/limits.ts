@@ -20,7 +20,7 @@ export const RECORDS_MAX = 10_000;
 export const RECORD_HEADERS_MAX = 1_000;
 export const HEADERS_MAX = 100_000;
 /** The total size of the request headers that `keepHeaders` adds to one record. */
-export const KEPT_BYTES_MAX: number = 8 * 1024;
+export const KEPT_HEADER_BYTES_MAX: number = 8 * 1024;
 export const WAIT_MAX_MS = 60_000;
 /** The most partitions in a read cursor (a client's offsets in a topic), which must fit into an HTTP header. */
 export const CURSOR_PARTITIONS_MAX = 2_000;

@@ -5,8 +5,8 @@
  * `valueEncoding` says so. Other JSON is stored as its source text. Headers may be given as an
  * object, and the timestamp as a date with a time zone.
  */
-import { nearest } from '@relevo/base/nearest';
-import { lazyMembers } from './json-text.ts';
+import { closestSpelling } from '@relevo/base/nearest';
+import { lazyRawMembers } from './json-text.ts';
 import { parseTime } from './time.ts';
 
 type Header = readonly [name: string, value: Uint8Array | null];
@@ -39,17 +39,17 @@ const HEADER_FIELDS: readonly string[] = ['key', 'value', 'valueEncoding'];
  * Converts parsed JSON to a record. `source` returns the original JSON text. Throws a TypeError if
  * the record is invalid; `what` is its name in the message.
  */
-export function recordIn(what: string, parsed: unknown, source: () => string): JsonRecord {
+export function recordFromJson(what: string, parsed: unknown, source: () => string): JsonRecord {
   const fields = object(what, parsed, RECORD_FIELDS);
   if (fields['value'] === undefined)
     throw new TypeError('"value" is missing; use null for a tombstone');
-  const textOf = lazyMembers(source);
+  const textOf = lazyRawMembers(source);
   return {
     key: bytes('key', fields['key'], fields['keyEncoding'], textOf),
     value: bytes('value', fields['value'], fields['valueEncoding'], textOf),
     headers: headers(
       fields['headers'],
-      lazyMembers(() => textOf('headers')),
+      lazyRawMembers(() => textOf('headers')),
     ),
     timestamp: timestamp(fields),
     partition: wholeNumber(fields, 'partition'),
@@ -62,7 +62,7 @@ function object(what: string, value: unknown, names: readonly string[]): Fields 
   }
   const unknown = Object.keys(value).find((name) => !names.includes(name));
   if (unknown === undefined) return value as Fields;
-  const near = nearest(unknown, names);
+  const near = closestSpelling(unknown, names);
   const hint = near === undefined ? `use ${names.join(', ')}` : `did you mean "${near}"?`;
   throw new TypeError(`"${unknown}" is not a field of a record; ${hint}`);
 }
@@ -109,7 +109,7 @@ function headers(value: unknown, textOf: (name: string | number) => string): rea
         'value',
         fields['value'],
         fields['valueEncoding'],
-        lazyMembers(() => textOf(index)),
+        lazyRawMembers(() => textOf(index)),
       ),
     ];
   });

@@ -40,7 +40,7 @@ export const secondsWarning = (ms: number, isExpired: boolean): string =>
   `; for ${new Date(ms * 1000).toISOString()}, write ${ms * 1000}`;
 
 /** Tells how to give `parameter` a time, to somebody who gave it a bare number. */
-export function timeSpelling(parameter: string, given: number): string {
+export function timeFormatHint(parameter: string, given: number): string {
   const ms = [given * 1000, given].find((one) => looksLikeSeconds(one / 1000));
   return ms === undefined
     ? 'a time is written as 2026-11-21T08:00:00Z, or as @ and ms since 1970'

@@ -1,4 +1,9 @@
-import { RawJson, excessIn, jsonWithRaw, lazyMembers } from '@relevo/http-api/json-text';
+import {
+  RawJson,
+  whyJsonTooComplex,
+  jsonWithRaw,
+  lazyRawMembers,
+} from '@relevo/http-api/json-text';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 
@@ -8,8 +13,8 @@ const value = fc.oneof(tricky, fc.jsonValue(), fc.dictionary(tricky, fc.array(tr
 test('the text of each member is found, whatever its strings contain', () =>
   fc.assert(
     fc.property(fc.dictionary(tricky, value), fc.nat(2), (object, indent) => {
-      const ofObject = lazyMembers(() => JSON.stringify(object, null, indent));
-      const ofArray = lazyMembers(() => JSON.stringify(Object.values(object), null, indent));
+      const ofObject = lazyRawMembers(() => JSON.stringify(object, null, indent));
+      const ofArray = lazyRawMembers(() => JSON.stringify(Object.values(object), null, indent));
       Object.entries(object).forEach(([name, member], index) => {
         expect(JSON.stringify(JSON.parse(ofObject(name)))).toBe(JSON.stringify(member));
         expect(ofArray(index)).toBe(ofObject(name));
@@ -19,7 +24,7 @@ test('the text of each member is found, whatever its strings contain', () =>
   ));
 
 test('brackets count towards the limits only outside strings', () => {
-  expect(excessIn(`"${'['.repeat(257)}`)).toBeUndefined();
-  expect(excessIn('['.repeat(257))).toMatch(/nested/);
-  expect(excessIn(`[${'0,'.repeat(1_000_000)}0]`)).toMatch(/values/);
+  expect(whyJsonTooComplex(`"${'['.repeat(257)}`)).toBeUndefined();
+  expect(whyJsonTooComplex('['.repeat(257))).toMatch(/nested/);
+  expect(whyJsonTooComplex(`[${'0,'.repeat(1_000_000)}0]`)).toMatch(/values/);
 });

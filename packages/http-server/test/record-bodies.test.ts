@@ -1,7 +1,7 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import type { Ports } from '@relevo/base/ports';
 import { World } from '@relevo/simulation/world';
-import { recordsIn } from '#compiled/door/record-bodies';
+import { parseRecords } from '#compiled/door/record-bodies';
 import { expect, test } from 'vitest';
 
 test('a page with skipped offsets can be posted unchanged', async () => {
@@ -9,7 +9,7 @@ test('a page with skipped offsets can be posted unchanged', async () => {
   await world.run(async () => {
     const { timers } = await new Promise<Ports>((resolve) => world.process('door').boot(resolve));
     const post = (body: object) =>
-      recordsIn(utf8Encode(JSON.stringify(body)), 'json', { encode: false }, timers);
+      parseRecords(utf8Encode(JSON.stringify(body)), 'json', { encode: false }, timers);
     const skipped = [{ partition: 0, from: 0, to: 5, reason: 'deleted' }];
     const page = { records: [{ offset: 5, value: 'a' }], cursor: 'c', atEnd: true, skipped };
     expect(await post(page)).toHaveLength(1);

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { matcherOf } from '../src/inspection/record-filter.ts';
-import { Interrupted } from '../src/inspection/scanner.ts';
+import { compileSearchFilter } from '../src/inspection/record-filter.ts';
+import { FilterTimeoutError } from '../src/inspection/scanner.ts';
 
 const UUID = '123e4567-e89b-12d3-a456-426614174000';
 const hex = (digits: string) => Buffer.from(digits.replaceAll('-', ''), 'hex');
@@ -16,10 +16,13 @@ async function matches(filter: object, fields: object) {
     headers: [],
   };
   try {
-    return (await matcherOf({ ignoreCase: false, ...filter })).matches({ ...record, ...fields });
+    return (await compileSearchFilter({ ignoreCase: false, ...filter })).matches({
+      ...record,
+      ...fields,
+    });
   } catch (error) {
     // A busy machine sets off the watchdog. A search tries again too.
-    if (error instanceof Interrupted) return matches(filter, fields);
+    if (error instanceof FilterTimeoutError) return matches(filter, fields);
     throw error;
   }
 }

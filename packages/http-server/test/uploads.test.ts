@@ -1,6 +1,6 @@
 import { NO_CLIENT } from '@relevo/base/thread-budget';
-import { ProducerGate } from '@relevo/services/core/producer-gate';
-import { Uploads } from '#compiled/door/uploads';
+import { ProducerBackpressure } from '@relevo/services/core/producer-gate';
+import { UploadLimiter } from '#compiled/door/uploads';
 import { expect, onTestFinished, test, vi } from 'vitest';
 
 function start() {
@@ -10,11 +10,14 @@ function start() {
     const timer = setTimeout(run, ms);
     return { cancel: () => clearTimeout(timer) };
   };
-  const gate = new ProducerGate(2e6, { clock: { monotonicMs: Date.now }, timers: { after } });
-  const uploads = new Uploads({ timers: { after }, produces: gate });
+  const gate = new ProducerBackpressure(2e6, {
+    clock: { monotonicMs: Date.now },
+    timers: { after },
+  });
+  const uploads = new UploadLimiter({ timers: { after }, produces: gate });
   const outcomes: string[] = [];
   const ask = (clientId: string): void =>
-    void uploads.turn({ ...NO_CLIENT, clientId }).then(
+    void uploads.awaitTurn({ ...NO_CLIENT, clientId }).then(
       () => outcomes.push(clientId),
       ({ code }) => outcomes.push(code),
     );

@@ -11,7 +11,9 @@ const FIRST = 2;
 const PATTERN = { match: 2, literal: 3, prefixed: 4 };
 const PERMISSION = { deny: 2, allow: 3 };
 
-export type Binding = Omit<AclCreation, 'resourcePatternType'> & { readonly patternType: number };
+export type AclBinding = Omit<AclCreation, 'resourcePatternType'> & {
+  readonly patternType: number;
+};
 
 export const actionNumber = (action: Acl['action']): number => FIRST + ACTIONS.indexOf(action);
 
@@ -23,7 +25,7 @@ export const bindingOf = ({
   host,
   action,
   deny,
-}: Acl): Binding => ({
+}: Acl): AclBinding => ({
   resourceType: FIRST + RESOURCE_TYPES.indexOf(type),
   resourceName: name,
   patternType: prefixed ? PATTERN.prefixed : PATTERN.literal,
@@ -74,7 +76,7 @@ export function checkFilter(filter: DeleteAclsFilter): void {
 }
 
 /** Whether an ACL matches a Kafka ACL filter. MQTT and schema ACLs never do, as Kafka cannot represent them. */
-export function matches(filter: DeleteAclsFilter, acl: Acl): boolean {
+export function matchesAclFilter(filter: DeleteAclsFilter, acl: Acl): boolean {
   const { resourceNameFilter: name, patternTypeFilter: pattern } = filter;
   if (
     acl.type === 'mqttTopic' ||

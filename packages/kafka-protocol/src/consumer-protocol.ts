@@ -21,7 +21,7 @@ export const decodeSubscription = (bytes: Uint8Array): ConsumerProtocolSubscript
  * Decodes only the topics of a consumer's subscription. It always reads version 0, because some
  * clients declare a later version but omit that version's extra fields.
  */
-export const readTopics = (bytes: Uint8Array): readonly string[] => {
+export const decodeSubscribedTopics = (bytes: Uint8Array): readonly string[] => {
   subscriptionVersion(bytes);
   return ConsumerProtocolSubscriptionCodec.decodeFrom(bytes, PREFIX_BYTES, 0).topics;
 };

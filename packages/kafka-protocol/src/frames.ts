@@ -95,7 +95,7 @@ export function requestFrame<Request>(
 /** The first buffer size for a partial frame. It grows as data arrives, so a large announced size costs nothing. */
 const FIRST_BYTES = 64 * 1024;
 
-const NEW_MEMORY: Memory = { take: allocateUnsafe, give: () => undefined };
+const NEW_MEMORY: Memory = { acquire: allocateUnsafe, release: () => undefined };
 
 /** Cuts the bytes of a connection into frames. */
 export class FrameReader {
@@ -183,10 +183,10 @@ export class FrameReader {
     const before = this.#frame;
     const length = Math.min(this.#size, before === undefined ? FIRST_BYTES : 2 * before.length);
     if (!this.#hasRoom(length - (before?.length ?? 0), before ?? next)) return false;
-    this.#frame = this.#memory.take(length);
+    this.#frame = this.#memory.acquire(length);
     if (before !== undefined) {
       this.#frame.set(before);
-      this.#memory.give(before);
+      this.#memory.release(before);
     }
     return true;
   }

@@ -5,7 +5,7 @@ import type { SecurityAdmin } from '@relevo/services/security/security-admin';
  * Throws SECURITY_DISABLED if `acl.mode` is off. Tools such as MirrorMaker learn in this way that
  * ACLs have no effect.
  */
-export function checkEnabled({ mode }: SecurityAdmin): void {
+export function checkAclsEnabled({ mode }: SecurityAdmin): void {
   if (mode === 'off')
     throw new ApiError(
       'SECURITY_DISABLED',

@@ -1,15 +1,15 @@
 /** Types and helpers for defining a Kafka API: its request and response codecs, and its handler. */
 import { messageOf } from '@relevo/base/errors';
 import type { HostPort } from '@relevo/base/host-port';
-import { EARLIER_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
+import { LEGACY_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { LogFields, Logger } from '@relevo/base/ports';
 import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
 import type { Caller } from '@relevo/services/core/caller';
-import type { ProducerOutlet } from '@relevo/services/core/producer-gate';
+import type { PausableProducer } from '@relevo/services/core/producer-gate';
 import type { ClientLogin } from './client-login.ts';
-import { nameOf } from './door-metrics.ts';
-import { shortened, wireErrorOf } from './error-numbers.ts';
+import { apiNameOf } from './door-metrics.ts';
+import { truncateMessage, wireErrorOf } from './error-numbers.ts';
 import type { WireError } from './error-numbers.ts';
 
 /** Bytes reserved for the envelope when a request or response is forwarded to another broker. */
@@ -19,7 +19,7 @@ export const FORWARDING_BYTES: number = 64 * 1024;
  * The size limit for requests other than Produce. It is low enough that a request can be forwarded
  * over gRPC even to a broker of an older release.
  */
-export const MESSAGE_BYTES_MAX: number = EARLIER_RPC_MESSAGE_BYTES_MAX - FORWARDING_BYTES;
+export const MESSAGE_BYTES_MAX: number = LEGACY_RPC_MESSAGE_BYTES_MAX - FORWARDING_BYTES;
 
 /** Where clients find a broker. */
 export interface Endpoint extends HostPort {
@@ -42,7 +42,7 @@ export interface KafkaClient {
   /** The connection's authentication state. Undefined if another broker forwarded the request. */
   readonly login?: ClientLogin;
   /** The connection, for back-pressure. Undefined if another broker forwarded the request. */
-  readonly outlet?: ProducerOutlet;
+  readonly outlet?: PausableProducer;
   /** The client's IP address, which becomes `Caller.host`. */
   readonly host?: string;
   /**
@@ -92,9 +92,9 @@ export interface KafkaCall {
 
 /** Says in the log whose request it was. */
 export const logFieldsOf = (key: number, { caller }: KafkaCall): LogFields => ({
-  api: nameOf(key),
+  api: apiNameOf(key),
   peer: caller.address,
-  clientId: shortened(caller.clientId),
+  clientId: truncateMessage(caller.clientId),
 });
 
 /**
@@ -103,7 +103,7 @@ export const logFieldsOf = (key: number, { caller }: KafkaCall): LogFields => ({
  */
 export type Respond<Response> = (response: Response | undefined, onSent?: () => void) => void;
 
-export interface Messages<Request, Response> extends ApiMessages<Request, Response> {
+export interface ApiMessageTypes<Request, Response> extends ApiMessages<Request, Response> {
   /** The version range that ApiVersions announces. Default: all that the codecs know. */
   readonly announced?: readonly [min: number, max: number];
   /**
@@ -120,7 +120,7 @@ export interface Messages<Request, Response> extends ApiMessages<Request, Respon
   readonly isDoneWhenAnswered?: boolean;
 }
 
-export interface ApiWithCallback<Request, Response> extends Messages<Request, Response> {
+export interface ApiWithCallback<Request, Response> extends ApiMessageTypes<Request, Response> {
   /** Handles a request. It must call `respond` exactly once. */
   readonly serve: (request: Request, call: KafkaCall, respond: Respond<Response>) => void;
   /** The response to a request that fails as a whole. */
@@ -134,21 +134,21 @@ export type KafkaApi = ApiWithCallback<unknown, unknown>;
  * Defines an API whose handler responds through a callback. Use it to avoid a promise per request,
  * or to reuse memory once the response is sent.
  */
-export const apiWithCallback = <Request, Response>(
+export const defineApiWithCallback = <Request, Response>(
   definition: ApiWithCallback<Request, Response>,
 ): KafkaApi =>
   // Erasing the types is safe: the handler gets only what the same definition's codec decodes.
   definition as unknown as KafkaApi;
 
-export interface Api<Request, Response> extends Messages<Request, Response> {
+export interface ApiDefinition<Request, Response> extends ApiMessageTypes<Request, Response> {
   readonly handle: (request: Request, call: KafkaCall) => Promise<Response> | Response;
   /** The response if `handle` throws. */
   readonly refuse: (error: WireError, request: Request, call: KafkaCall) => Response;
 }
 
-export function api<Request, Response>(
+export function defineApi<Request, Response>(
   { logger }: { readonly logger: Logger },
-  definition: Api<Request, Response>,
+  definition: ApiDefinition<Request, Response>,
 ): KafkaApi {
   const { handle, ...messages } = definition;
   const answer = async (request: Request, call: KafkaCall): Promise<Response> => {
@@ -159,7 +159,7 @@ export function api<Request, Response>(
       return definition.refuse(error, request, call);
     }
   };
-  return apiWithCallback<Request, Response>({
+  return defineApiWithCallback<Request, Response>({
     ...messages,
     serve: (request, call, respond) => {
       answer(request, call).then(respond, (thrown: unknown) => {

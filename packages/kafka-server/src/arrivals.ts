@@ -7,9 +7,9 @@
  */
 
 /** Memory limit for partly received requests on all connections. The oldest one may exceed it. */
-export const ARRIVING_BYTES_MAX: number = 64 * 1024 * 1024;
-/** Requests up to this size do not count towards `ARRIVING_BYTES_MAX`. */
-export const UNCOUNTED_BYTES: number = 4 * 1024;
+export const RECEIVE_MEMORY_BYTES_MAX: number = 64 * 1024 * 1024;
+/** Requests up to this size do not count towards `RECEIVE_MEMORY_BYTES_MAX`. */
+export const SMALL_REQUEST_BYTES: number = 4 * 1024;
 /**
  * The lowest rate, in bytes per ms over `RATE_WINDOW_MS`, at which a client must send its request
  * while other connections wait for memory. A slower client is disconnected.
@@ -17,12 +17,12 @@ export const UNCOUNTED_BYTES: number = 4 * 1024;
 const RATE = 128;
 const RATE_WINDOW_MS = 2_000;
 
-export interface Arriving {
+export interface ReceivingConnection {
   /** How many bytes of the connection's current request have arrived. */
   readonly arrivedBytes: number;
   /** Whether producer back-pressure has paused this connection. It gets no more memory while it is paused. */
   readonly isHeld: boolean;
-  /** Called when memory may be free. The connection should call `Arrivals.take` again. */
+  /** Called when memory may be free. The connection should call `ReceiveMemory.reserve` again. */
   onRoom(): void;
   close(): void;
 }
@@ -35,54 +35,54 @@ interface Taken {
   seenMs: number;
 }
 
-export class Arrivals {
+export class ReceiveMemory {
   /** The memory reserved for each connection's request, with the oldest request first. */
-  readonly #taken = new Map<Arriving, Taken>();
-  readonly #waiting = new Set<Arriving>();
+  readonly #reserved = new Map<ReceivingConnection, Taken>();
+  readonly #waiting = new Set<ReceivingConnection>();
   #bytes = 0;
 
   /**
    * Reserves more memory for a connection's request. If there is no room, it returns false and
    * calls the connection's `onRoom` later.
    */
-  take(connection: Arriving, bytes: number, nowMs: number): boolean {
+  reserve(connection: ReceivingConnection, bytes: number, nowMs: number): boolean {
     const first = this.#first();
-    const isRoom = this.#bytes + bytes <= ARRIVING_BYTES_MAX;
+    const isRoom = this.#bytes + bytes <= RECEIVE_MEMORY_BYTES_MAX;
     if (!isRoom && first !== undefined && first !== connection) {
       this.#waiting.add(connection);
       return false;
     }
     this.#waiting.delete(connection);
-    const taken = this.#taken.get(connection);
+    const taken = this.#reserved.get(connection);
     if (taken === undefined) {
       const seen = { seenBytes: 0, seenMs: nowMs };
-      this.#taken.set(connection, { bytes, hasArrived: false, ...seen });
+      this.#reserved.set(connection, { bytes, hasArrived: false, ...seen });
     } else taken.bytes += bytes;
     this.#bytes += bytes;
     return true;
   }
 
   /** Marks a connection's request as fully received. The request still counts towards the memory limit. */
-  arrived(connection: Arriving): void {
-    const taken = this.#taken.get(connection);
+  arrived(connection: ReceivingConnection): void {
+    const taken = this.#reserved.get(connection);
     if (taken === undefined || taken.hasArrived) return;
     taken.hasArrived = true;
     this.#wake();
   }
 
   /** Frees a connection's reservation, when its request starts or the connection has ended. */
-  release(connection: Arriving): void {
+  release(connection: ReceivingConnection): void {
     this.#waiting.delete(connection);
-    const taken = this.#taken.get(connection);
+    const taken = this.#reserved.get(connection);
     if (taken === undefined) return;
-    this.#taken.delete(connection);
+    this.#reserved.delete(connection);
     this.#bytes -= taken.bytes;
     this.#wake();
   }
 
   review(nowMs: number): void {
     const isWanted = [...this.#waiting].some(({ isHeld }) => !isHeld);
-    for (const [connection, taken] of [...this.#taken]) {
+    for (const [connection, taken] of [...this.#reserved]) {
       const { arrivedBytes } = connection;
       const forMs = nowMs - taken.seenMs;
       const isExcused = !isWanted || connection.isHeld || this.#waiting.has(connection);
@@ -103,8 +103,8 @@ export class Arrivals {
   }
 
   /** Returns the connection with the oldest partly received request. Connections under back-pressure are skipped. */
-  #first(): Arriving | undefined {
-    for (const [connection, { hasArrived }] of this.#taken) {
+  #first(): ReceivingConnection | undefined {
+    for (const [connection, { hasArrived }] of this.#reserved) {
       if (!hasArrived && !connection.isHeld) return connection;
     }
     return undefined;

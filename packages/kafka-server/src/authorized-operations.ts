@@ -2,7 +2,7 @@
 import type { Action } from '@relevo/base/rights';
 import { actionNumber } from '@relevo/kafka-protocol/acl-bindings';
 import type { Caller } from '@relevo/services/core/caller';
-import type { Topics } from '@relevo/services/core/topics';
+import type { TopicMetadataService } from '@relevo/services/core/topics';
 
 const OF_ALL = ['describe', 'describeConfigs', 'alterConfigs'] as const;
 const ACTIONS: Readonly<Record<'topic' | 'cluster' | 'group', readonly Action[]>> = {
@@ -12,7 +12,7 @@ const ACTIONS: Readonly<Record<'topic' | 'cluster' | 'group', readonly Action[]>
 };
 
 /** The value of an `authorizedOperations` field if the client did not ask for it. */
-export const NOT_ASKED = -2_147_483_648;
+export const OPERATIONS_NOT_REQUESTED = -2_147_483_648;
 
 const bits = (actions: readonly Action[]): number =>
   actions.reduce((set, action) => set | (1 << actionNumber(action)), 0);
@@ -22,7 +22,7 @@ const bits = (actions: readonly Action[]): number =>
  * unless the caller may describe the cluster.
  */
 export const authorizedOperations = (
-  topics: Pick<Topics, 'hasRight'>,
+  topics: Pick<TopicMetadataService, 'hasRight'>,
   caller: Caller,
   type: keyof typeof ACTIONS,
   name = '',

@@ -6,16 +6,16 @@ import { ApiError } from '@relevo/base/errors';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { registeredKafkaAddresses } from '@relevo/node/config/kafka-config';
 import { DEFAULT_LISTENER } from '@relevo/node/config/listener-addresses';
-import { protocolOf } from '@relevo/node/config/listener-security';
+import { securityProtocolOf } from '@relevo/node/config/listener-security';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { SECRET_SETTINGS } from '@relevo/node/config/security-config';
-import { textOf } from '@relevo/node/config/setting-descriptions';
+import { formatSettingValue } from '@relevo/node/config/setting-descriptions';
 import type {
   DescribedBrokerSetting,
   SourcedValue,
 } from '@relevo/node/config/setting-descriptions';
-import type { PresentSettings, WholeValues } from '@relevo/services/core/setting-changes';
-import { BROKER_SOURCE, TYPE, kafkaText } from './config-entries.ts';
+import type { CurrentSettings, ResolvedSettingChange } from '@relevo/services/core/setting-changes';
+import { BROKER_CONFIG_SOURCE, CONFIG_TYPE, kafkaConfigValue } from './config-entries.ts';
 import type { ConfigEntry } from './config-entries.ts';
 
 /** Kafka broker settings that have a fixed value in Relevo, each with an explanation. */
@@ -43,14 +43,14 @@ const LEVELS: ReadonlyMap<string, string> = new Map([
  * Parses the broker id in a config resource's name. Returns undefined for the empty name, which
  * stands for all brokers, and throws an ApiError for an invalid one.
  */
-export function brokerNamed(name: string): number | undefined {
+export function parseBrokerId(name: string): number | undefined {
   if (name === '') return undefined;
   if (/^\d{1,10}$/.test(name)) return Number(name);
   throw new ApiError('INVALID_REQUEST', 'the name of a broker must be its id, or empty for all');
 }
 
 /** The DescribeConfigs entries of one broker. `config` has the values currently in effect. */
-export function brokerEntries(
+export function brokerConfigEntries(
   settings: readonly DescribedBrokerSetting[],
   config: NodeConfig,
 ): readonly ConfigEntry[] {
@@ -71,7 +71,7 @@ export function brokerEntries(
         : entryOf(one),
     ),
     ...underKafkasNames.map(([name, value, key]) =>
-      fixedEntry(name, { source: 'file', value: textOf(value) }, `See ${key}.`),
+      fixedEntry(name, { source: 'file', value: formatSettingValue(value) }, `See ${key}.`),
     ),
     ...ALWAYS.map(([name, value, why]) =>
       fixedEntry(name, { source: 'default', value: String(value) }, why),
@@ -80,7 +80,7 @@ export function brokerEntries(
 }
 
 /** The DescribeConfigs entries for the cluster: only what was set for all brokers, as in Kafka. */
-export const clusterEntries = (
+export const clusterConfigEntries = (
   settings: readonly DescribedBrokerSetting[],
 ): readonly ConfigEntry[] =>
   settings
@@ -88,15 +88,15 @@ export const clusterEntries = (
     .map((setting) => entryOf({ ...setting, sources: setting.sources.slice(0, 1) }));
 
 /** Presents the setting `log.level`, passed as `level`, as Kafka's root logger. */
-export const loggerEntry = (level: DescribedBrokerSetting): ConfigEntry => ({
+export const loggerConfigEntry = (level: DescribedBrokerSetting): ConfigEntry => ({
   ...entryOf({ ...level, name: ROOT, value: level.value.toUpperCase(), sources: [] }),
-  configSource: BROKER_SOURCE.logger,
+  configSource: BROKER_CONFIG_SOURCE.logger,
 });
 
 /** Translates a change to Kafka's BROKER_LOGGER config resource into a change of Relevo's `log.level` setting. */
-export const levelChange =
-  (changeOf: (present: PresentSettings) => WholeValues) =>
-  (present: PresentSettings): WholeValues => {
+export const logLevelChange =
+  (changeOf: (present: CurrentSettings) => ResolvedSettingChange) =>
+  (present: CurrentSettings): ResolvedSettingChange => {
     const levels = present.filter(({ name }) => name === 'log.level');
     const { set, unset } = changeOf(levels.map((level) => ({ ...level, name: ROOT })));
     if ([...set.keys()].some((name) => name !== ROOT)) {
@@ -115,14 +115,14 @@ function entryOf(setting: Omit<DescribedBrokerSetting, 'brokers' | 'note'>): Con
     name,
     value: isSensitive ? null : orNull(value),
     readOnly: scope === 'restart',
-    configSource: BROKER_SOURCE[source],
+    configSource: BROKER_CONFIG_SOURCE[source],
     isSensitive,
     synonyms: sources.map((one) => ({
       name,
       value: isSensitive ? null : orNull(one.value),
-      source: BROKER_SOURCE[one.source],
+      source: BROKER_CONFIG_SOURCE[one.source],
     })),
-    configType: isSensitive ? TYPE.password : typeOf(value),
+    configType: isSensitive ? CONFIG_TYPE.password : typeOf(value),
     documentation: meaning,
   };
 }
@@ -131,7 +131,7 @@ const fixedEntry = (name: string, value: SourcedValue, meaning: string): ConfigE
   entryOf({ name, ...value, sources: [value], scope: 'restart', meaning });
 
 /** Formats a setting's value for Kafka clients, which expect null for "not set". */
-const orNull = (value: string): string | null => (value === '' ? null : kafkaText(value));
+const orNull = (value: string): string | null => (value === '' ? null : kafkaConfigValue(value));
 
 /** Converts milliseconds to whole hours. -1, which means no limit, stays as it is. */
 const hours = (ms: number): number => (ms < 0 ? ms : Math.floor(ms / 3_600_000));
@@ -147,10 +147,10 @@ const advertisedBy = (config: NodeConfig): readonly string[] =>
  */
 function protocolMapOf(config: NodeConfig): string {
   const inEffect = config['listener.kafka'].map(
-    (one) => `${kafkaNameOf(one)}:${protocolOf(config, one.listener) ?? 'PLAINTEXT'}`,
+    (one) => `${kafkaNameOf(one)}:${securityProtocolOf(config, one.listener) ?? 'PLAINTEXT'}`,
   );
   const names = new Set(inEffect.map(mappedName));
-  return textOf([
+  return formatSettingValue([
     ...inEffect,
     ...config[PROTOCOL_MAP].filter((one) => !names.has(mappedName(one))),
   ]);
@@ -166,7 +166,8 @@ const urlOf = (listener: ListenerAddress): string =>
   `${kafkaNameOf(listener)}://${listener.address}`;
 
 function typeOf(value: string): number {
-  if (value === 'true' || value === 'false') return TYPE.boolean;
-  if (/^-?\d+$/.test(value)) return Math.abs(Number(value)) < 2 ** 31 ? TYPE.int : TYPE.long;
-  return value.includes(',') ? TYPE.list : TYPE.text;
+  if (value === 'true' || value === 'false') return CONFIG_TYPE.boolean;
+  if (/^-?\d+$/.test(value))
+    return Math.abs(Number(value)) < 2 ** 31 ? CONFIG_TYPE.int : CONFIG_TYPE.long;
+  return value.includes(',') ? CONFIG_TYPE.list : CONFIG_TYPE.text;
 }

@@ -19,11 +19,11 @@ import {
 } from '@relevo/kafka-protocol/gen/apis';
 import { userOf } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
-import { loginRefusal } from '@relevo/services/security/logins';
-import type { Applicant } from '@relevo/services/security/logins';
+import { authenticationError } from '@relevo/services/security/logins';
+import type { UnauthenticatedClient } from '@relevo/services/security/logins';
 import { beginSasl } from '@relevo/services/security/sasl';
 import type { SaslDeps, SaslStep } from '@relevo/services/security/sasl';
-import type { Login, Session, Sessions } from '@relevo/services/security/sessions';
+import type { Login, AuthSession, AuthSessions } from '@relevo/services/security/sessions';
 
 export const LOGIN_APIS: ReadonlySet<number> = new Set([
   ApiVersionsApi.key,
@@ -31,7 +31,7 @@ export const LOGIN_APIS: ReadonlySet<number> = new Set([
   SaslAuthenticateApi.key,
 ]);
 
-export interface ClientLoginOptions extends Omit<Applicant, 'caller'> {
+export interface ClientLoginOptions extends Omit<UnauthenticatedClient, 'caller'> {
   /** How soon a client must authenticate again (`connections.max.reauth.ms`). 0 means never. */
   readonly lifetimeMs: number;
   /** Called when the client's login, or a permission that it uses, is revoked. It must close the connection. */
@@ -40,14 +40,14 @@ export interface ClientLoginOptions extends Omit<Applicant, 'caller'> {
 
 export interface ClientLoginDeps extends SaslDeps {
   readonly clock: Clock;
-  readonly sessions: Sessions;
+  readonly sessions: AuthSessions;
   readonly workarounds: { count(workaround: 'repeated_nonce'): void };
 }
 
 export class ClientLogin {
   readonly #options: ClientLoginOptions;
   readonly #deps: ClientLoginDeps;
-  #session: Session | undefined;
+  #session: AuthSession | undefined;
   #mechanism: string | undefined;
   /**
    * The SASL exchange in progress. `step` handles the next message; it is undefined while a message
@@ -67,7 +67,7 @@ export class ClientLogin {
   }
 
   /** Whether the listener requires authentication and the client has not provided it yet. */
-  get isStranger(): boolean {
+  get isUnauthenticated(): boolean {
     const { security, tls } = this.#options;
     const hasCertificate = security.login === 'certificate' && tls?.subject !== undefined;
     return this.#session === undefined && !security.isLoginOptional && !hasCertificate;
@@ -86,7 +86,9 @@ export class ClientLogin {
     if (this.#exchange !== undefined)
       throw new ApiError('ILLEGAL_SASL_STATE', 'a request came before the login was complete');
     if (this.#expiresMs < Infinity && hostClock(clock).wallMs() > this.#expiresMs) {
-      throw loginRefusal('the client has not logged in again within connections.max.reauth.ms');
+      throw authenticationError(
+        'the client has not logged in again within connections.max.reauth.ms',
+      );
     }
     if (this.#session !== undefined) return caller;
     this.#session = sessions.open(
@@ -133,12 +135,12 @@ export class ClientLogin {
   }
 
   /** Call this when a client sends a malformed request. If it has not logged in yet, this audits a failed login. */
-  unreadable(caller: Caller, why: string): void {
-    if (this.isStranger)
+  onMalformedRequest(caller: Caller, why: string): void {
+    if (this.isUnauthenticated)
       this.#deps.logins.refused(
         { ...this.#options, caller },
         this.#mechanism ?? 'none',
-        loginRefusal(why),
+        authenticationError(why),
       );
   }
 
@@ -153,7 +155,7 @@ export class ClientLogin {
     if (this.#isClosed) return 0;
     if (this.#session === undefined) this.#session = sessions.open(login, this.#options.onRevoked);
     else if (userOf(login.principal) === userOf(this.principal)) this.#session.renew(login);
-    else throw loginRefusal('a connection can only log in again as the same user');
+    else throw authenticationError('a connection can only log in again as the same user');
     this.#exchange = undefined;
     const nowMs = hostClock(clock).wallMs();
     this.#expiresMs = Math.min(

@@ -13,8 +13,8 @@ import {
   ShareFetchApi,
 } from '@relevo/kafka-protocol/gen/apis';
 import type { Caller } from '@relevo/services/core/caller';
-import { limitedFetch, payloadBytes } from '@relevo/services/security/quotas';
-import type { Quotas } from '@relevo/services/security/quotas';
+import { capFetchToQuota, payloadBytes } from '@relevo/services/security/quotas';
+import type { ClientQuotas } from '@relevo/services/security/quotas';
 
 /**
  * The APIs under the `controller_mutation_rate` quota, each with the first version in which clients
@@ -28,7 +28,7 @@ const MUTATIONS: ReadonlyMap<number, number> = new Map([
 
 export interface ClientThrottleDeps {
   readonly timers: Timers;
-  readonly quotas: Quotas;
+  readonly quotas: ClientQuotas;
 }
 
 export class ClientThrottle {
@@ -65,7 +65,7 @@ export class ClientThrottle {
   started(caller: Caller, apiKey: number, request: unknown, bytes: number): unknown {
     if (apiKey === ProduceApi.key) this.#mute(this.#charge(caller, apiKey, bytes));
     const rate = this.#fetchRate(caller, apiKey);
-    return rate === undefined ? request : limitedFetch(request, rate);
+    return rate === undefined ? request : capFetchToQuota(request, rate);
   }
 
   /** Counts a fetch response's bytes against the client's quota, and sets `throttleTimeMs` in throttled responses. */

@@ -3,22 +3,22 @@ import type { DescribedGroupSetting } from '@relevo/controller/settings/group-co
 import type { DescribedSetting, SettingSource } from '@relevo/controller/settings/topic-config';
 import { describeConfigsSynonym } from '@relevo/kafka-protocol/gen/describe-configs-response';
 import type { DescribeConfigsResourceResult } from '@relevo/kafka-protocol/gen/describe-configs-response';
-import type { Scope } from '@relevo/node/config/setting-types';
+import type { SettingScope } from '@relevo/node/config/setting-types';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
 import { KAFKA_NO_LIMIT } from '@relevo/node/config/setting-checks';
 import type { SourcedValue } from '@relevo/node/config/setting-descriptions';
 import { topicSettingText } from '@relevo/controller/settings/topic-config';
-import { shareGroupRows } from '@relevo/node/config/share-group-config';
+import { shareGroupSettingDefinitions } from '@relevo/node/config/share-group-config';
 
 export type ConfigEntry = DescribeConfigsResourceResult;
 
 /** Kafka's numbers for the types of config resources. */
-export const RESOURCE: Readonly<
+export const CONFIG_RESOURCE_TYPE: Readonly<
   Record<'topic' | 'broker' | 'brokerLogger' | 'clientMetrics' | 'group', number>
 > = { topic: 2, broker: 4, brokerLogger: 8, clientMetrics: 16, group: 32 };
 
 /** Kafka's `ConfigSource` numbers for where the value of a topic or group setting comes from. */
-export const SOURCE: Readonly<Record<SettingSource | 'group', number>> = {
+export const CONFIG_SOURCE: Readonly<Record<SettingSource | 'group', number>> = {
   topic: 1,
   broker: 4,
   default: 5,
@@ -26,7 +26,7 @@ export const SOURCE: Readonly<Record<SettingSource | 'group', number>> = {
 };
 
 /** Kafka's `ConfigSource` numbers for where the value of a broker setting comes from. */
-export const BROKER_SOURCE: Readonly<Record<SourcedValue['source'] | 'logger', number>> = {
+export const BROKER_CONFIG_SOURCE: Readonly<Record<SourcedValue['source'] | 'logger', number>> = {
   broker: 2,
   cluster: 3,
   file: 4,
@@ -34,7 +34,7 @@ export const BROKER_SOURCE: Readonly<Record<SourcedValue['source'] | 'logger', n
   logger: 6,
 };
 
-export const TYPE: Readonly<Record<DescribedSetting['type'] | 'password', number>> = {
+export const CONFIG_TYPE: Readonly<Record<DescribedSetting['type'] | 'password', number>> = {
   boolean: 1,
   text: 2,
   int: 3,
@@ -66,7 +66,8 @@ const brokerNameOf = (name: string): string =>
 
 /** Relevo's value for "no limit". Kafka clients are shown Kafka's largest number instead. */
 const NO_LIMIT = String(Number.MAX_SAFE_INTEGER);
-export const kafkaText = (value: string): string => (value === NO_LIMIT ? KAFKA_NO_LIMIT : value);
+export const kafkaConfigValue = (value: string): string =>
+  value === NO_LIMIT ? KAFKA_NO_LIMIT : value;
 
 /**
  * Formats a number from 0 to 1 as Java does: 1.0, 0.5, 1.0E-4. Tools compare the text with the one
@@ -78,7 +79,7 @@ function fractionText(value: string): string {
   return text.replace(/^\d(?!\.)/, '$&.0');
 }
 
-export function topicEntry(setting: DescribedSetting, ofBroker: NodeSettings): ConfigEntry {
+export function topicConfigEntry(setting: DescribedSetting, ofBroker: NodeSettings): ConfigEntry {
   const { name, note } = setting;
   const documentation =
     note === '' ? (topicSettingText(name) ?? null) : `It has no effect. ${note}`;
@@ -86,24 +87,25 @@ export function topicEntry(setting: DescribedSetting, ofBroker: NodeSettings): C
   return { ...entryOf(setting, brokerName, ofBroker.sourceOf(brokerName)), documentation };
 }
 
-export function groupEntry(setting: DescribedGroupSetting): ConfigEntry {
+export function groupConfigEntry(setting: DescribedGroupSetting): ConfigEntry {
   const brokerName = `group.${setting.name}`;
-  return entryOf(setting, brokerName in shareGroupRows ? brokerName : setting.name);
+  return entryOf(setting, brokerName in shareGroupSettingDefinitions ? brokerName : setting.name);
 }
 
 function entryOf(
   setting: DescribedSetting | DescribedGroupSetting,
   defaultName: string,
-  storedFor?: Scope,
+  storedFor?: SettingScope,
 ): ConfigEntry {
   const { name, source, inherited, type, isDefault } = setting;
-  const value = type === 'double' ? fractionText(setting.value) : kafkaText(setting.value);
+  const value = type === 'double' ? fractionText(setting.value) : kafkaConfigValue(setting.value);
   const below = describeConfigsSynonym({
     name: defaultName,
-    value: kafkaText(inherited.value),
-    source: storedFor === undefined ? SOURCE[inherited.source] : BROKER_SOURCE[storedFor],
+    value: kafkaConfigValue(inherited.value),
+    source:
+      storedFor === undefined ? CONFIG_SOURCE[inherited.source] : BROKER_CONFIG_SOURCE[storedFor],
   });
-  const own = describeConfigsSynonym({ name, value, source: SOURCE[source] });
+  const own = describeConfigsSynonym({ name, value, source: CONFIG_SOURCE[source] });
   return {
     name,
     value,
@@ -111,7 +113,7 @@ function entryOf(
     configSource: isDefault ? below.source : own.source,
     isSensitive: false,
     synonyms: isDefault ? [below] : [own, below],
-    configType: TYPE[type],
+    configType: CONFIG_TYPE[type],
     documentation: null,
   };
 }

@@ -6,27 +6,27 @@ import {
 } from '@relevo/kafka-protocol/gen/alter-configs-response';
 import type { AlterConfigsResponse } from '@relevo/kafka-protocol/gen/alter-configs-response';
 import type { Caller } from '@relevo/services/core/caller';
-import type { PresentSettings, WholeValues } from '@relevo/services/core/setting-changes';
+import type { CurrentSettings, ResolvedSettingChange } from '@relevo/services/core/setting-changes';
 import type { ApiDeps } from './api-deps.ts';
-import type { KafkaApi, Messages } from './api.ts';
-import { brokerNamed, levelChange } from './broker-settings.ts';
-import { RESOURCE } from './config-entries.ts';
-import { entriesApi } from './entries.ts';
+import type { KafkaApi, ApiMessageTypes } from './api.ts';
+import { parseBrokerId, logLevelChange } from './broker-settings.ts';
+import { CONFIG_RESOURCE_TYPE } from './config-entries.ts';
+import { definePerEntryApi } from './entries.ts';
 
-export interface Resource {
+export interface ConfigResource {
   readonly resourceType: number;
   readonly resourceName: string;
 }
 
-export const resourceKey = ({ resourceType, resourceName }: Resource): string =>
+export const resourceKey = ({ resourceType, resourceName }: ConfigResource): string =>
   `${KINDS.get(resourceType) ?? `resource type ${resourceType}`} ${resourceName}`.trim();
 
 const KINDS: ReadonlyMap<number, string> = new Map([
-  [RESOURCE.topic, 'topic'],
-  [RESOURCE.broker, 'broker'],
-  [RESOURCE.brokerLogger, 'logger of broker'],
-  [RESOURCE.clientMetrics, 'client metrics'],
-  [RESOURCE.group, 'group'],
+  [CONFIG_RESOURCE_TYPE.topic, 'topic'],
+  [CONFIG_RESOURCE_TYPE.broker, 'broker'],
+  [CONFIG_RESOURCE_TYPE.brokerLogger, 'logger of broker'],
+  [CONFIG_RESOURCE_TYPE.clientMetrics, 'client metrics'],
+  [CONFIG_RESOURCE_TYPE.group, 'group'],
 ]);
 
 interface AlterRequest<Asked> {
@@ -38,12 +38,15 @@ interface AlterRequest<Asked> {
  * Defines an API that alters settings. `changeOf` turns a resource of the request into a change of
  * its current settings, and may throw an ApiError.
  */
-export const alterApi = <Asked extends Resource, Request extends AlterRequest<Asked>>(
+export const defineAlterConfigsApi = <
+  Asked extends ConfigResource,
+  Request extends AlterRequest<Asked>,
+>(
   deps: ApiDeps,
-  messages: Messages<Request, AlterConfigsResponse>,
-  changeOf: (resource: Asked) => (present: PresentSettings) => WholeValues,
+  messages: ApiMessageTypes<Request, AlterConfigsResponse>,
+  changeOf: (resource: Asked) => (present: CurrentSettings) => ResolvedSettingChange,
 ): KafkaApi =>
-  entriesApi(deps, {
+  definePerEntryApi(deps, {
     ...messages,
     entriesOf: ({ resources }) => resources,
     keyOf: resourceKey,
@@ -62,13 +65,13 @@ export const alterApi = <Asked extends Resource, Request extends AlterRequest<As
 async function alterResource(
   { admin, brokerSettings, queues }: ApiDeps,
   caller: Caller,
-  resource: Resource,
-  changeOf: (present: PresentSettings) => WholeValues,
+  resource: ConfigResource,
+  changeOf: (present: CurrentSettings) => ResolvedSettingChange,
   validateOnly: boolean,
 ): Promise<string | undefined> {
   const { resourceType, resourceName: name } = resource;
-  if (resourceType === RESOURCE.group) {
-    const checked = (present: PresentSettings): WholeValues => {
+  if (resourceType === CONFIG_RESOURCE_TYPE.group) {
+    const checked = (present: CurrentSettings): ResolvedSettingChange => {
       const change = changeOf(present);
       if ([...change.set.keys()].some((key) => key.startsWith('consumer.')))
         throw readOnly(resource);
@@ -77,19 +80,23 @@ async function alterResource(
     const settings = await queues.alter(caller, name, checked, validateOnly);
     return settings.find(({ warning }) => warning)?.warning;
   }
-  if (resourceType === RESOURCE.broker || resourceType === RESOURCE.brokerLogger) {
-    const wanted = resourceType === RESOURCE.broker ? changeOf : levelChange(changeOf);
-    await brokerSettings.alter(caller, brokerNamed(name), wanted, validateOnly);
+  if (
+    resourceType === CONFIG_RESOURCE_TYPE.broker ||
+    resourceType === CONFIG_RESOURCE_TYPE.brokerLogger
+  ) {
+    const wanted =
+      resourceType === CONFIG_RESOURCE_TYPE.broker ? changeOf : logLevelChange(changeOf);
+    await brokerSettings.alter(caller, parseBrokerId(name), wanted, validateOnly);
     return undefined;
   }
-  if (resourceType !== RESOURCE.topic) throw readOnly(resource);
+  if (resourceType !== CONFIG_RESOURCE_TYPE.topic) throw readOnly(resource);
   await admin.alterTopicConfig(caller, name, changeOf, validateOnly);
   return undefined;
 }
 
-function readOnly(resource: Resource): ApiError {
+function readOnly(resource: ConfigResource): ApiError {
   const hint =
-    resource.resourceType === RESOURCE.group
+    resource.resourceType === CONFIG_RESOURCE_TYPE.group
       ? 'for consumer.…, change group.consumer.… in the configuration of all brokers, and restart them'
       : 'Relevo has no such settings';
   const what = resourceKey(resource);

@@ -9,7 +9,7 @@
  *
  *     a request waits for earlier ones, a quota or CPU time, or too many requests are running,
  *     or the client does not read its responses,
- *     or there is no memory for its next request (see `Arrivals`),
+ *     or there is no memory for its next request (see `ReceiveMemory`),
  *     or it is a producer, and the broker has too many produced bytes in flight (see `hold`).
  *
  * Requests that arrived before the client disconnected still run, because a producer with acks=0
@@ -26,7 +26,7 @@ import type {
   TimerHandle,
   Timers,
 } from '@relevo/base/ports';
-import type { ThreadBudget, Turnstile } from '@relevo/base/thread-budget';
+import type { ThreadBudget, RequestGate } from '@relevo/base/thread-budget';
 import { CLIENT_ITEMS_MAX } from '@relevo/kafka-protocol/client-limits';
 import {
   FrameReader,
@@ -40,24 +40,28 @@ import { MalformedMessage } from '@relevo/kafka-protocol/versioned';
 import { canonicalHost } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
-import type { Reservation } from '@relevo/services/core/memory-pool';
-import type { ProducerOutlet } from '@relevo/services/core/producer-gate';
+import type { MemoryReservation } from '@relevo/services/core/memory-pool';
+import type { PausableProducer } from '@relevo/services/core/producer-gate';
 import { LOGIN_BYTES_MAX } from '@relevo/services/security/logins';
 import { MESSAGE_BYTES_MAX, kafkaCaller } from './api.ts';
 import type { Endpoint, KafkaApi, KafkaCall, KafkaClient } from './api.ts';
 import { unsupportedApiVersions } from './apis/18-api-versions.ts';
-import { UNCOUNTED_BYTES } from './arrivals.ts';
-import type { Arrivals, Arriving } from './arrivals.ts';
+import { SMALL_REQUEST_BYTES } from './arrivals.ts';
+import type { ReceiveMemory, ReceivingConnection } from './arrivals.ts';
 import { ClientLogin, LOGIN_APIS } from './client-login.ts';
 import type { ClientLoginDeps, ClientLoginOptions } from './client-login.ts';
 import { ClientThrottle, waitsForQuota } from './client-throttle.ts';
 import type { ClientThrottleDeps } from './client-throttle.ts';
-import { nameOf } from './door-metrics.ts';
-import type { DoorMetrics } from './door-metrics.ts';
-import { errorNumber } from './error-numbers.ts';
-import { OffsetBurst } from './offset-burst.ts';
-import { otherProtocol, unsupportedApi, unsupportedVersion } from './other-protocol.ts';
-import type { Workarounds } from './workarounds.ts';
+import { apiNameOf } from './door-metrics.ts';
+import type { KafkaApiMetrics } from './door-metrics.ts';
+import { kafkaErrorCode } from './error-numbers.ts';
+import { ListOffsetsBurst } from './offset-burst.ts';
+import {
+  wrongProtocolMessage,
+  unsupportedApiMessage,
+  unsupportedVersionMessage,
+} from './other-protocol.ts';
+import type { ClientWorkarounds } from './workarounds.ts';
 
 /** Reading pauses at this many unanswered requests. Kafka's clients send 5 at a time by default. */
 const REQUESTS_MAX = 64;
@@ -66,7 +70,7 @@ const REQUEST_BYTES_MAX = 16 * 1024 * 1024;
 const TOO_SLOW = 'it reads too slowly, and fetch.memory.max.bytes is used up';
 const DISCONNECTED = 'a Kafka client was disconnected';
 
-export interface ConnectionDeps extends ClientLoginDeps, ClientThrottleDeps {
+export interface KafkaConnectionDeps extends ClientLoginDeps, ClientThrottleDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly threadBudget: ThreadBudget;
@@ -74,15 +78,18 @@ export interface ConnectionDeps extends ClientLoginDeps, ClientThrottleDeps {
   readonly memory: Memory;
   readonly fetchBudget: FetchBudget;
   readonly logger: Logger;
-  readonly workarounds: Workarounds;
-  readonly metrics: Pick<DoorMetrics, 'answered'>;
-  readonly arrivals: Arrivals;
+  readonly workarounds: ClientWorkarounds;
+  readonly metrics: Pick<KafkaApiMetrics, 'answered'>;
+  readonly arrivals: ReceiveMemory;
   readonly apis: ReadonlyMap<number, KafkaApi>;
   readonly requestBytesMax: number;
   readonly onEnded: () => void;
 }
 
-export interface ConnectionOptions extends Pick<ClientLoginOptions, 'security' | 'lifetimeMs'> {
+export interface KafkaConnectionOptions extends Pick<
+  ClientLoginOptions,
+  'security' | 'lifetimeMs'
+> {
   /** The listener's name, used to look up each broker's advertised address for its clients. */
   readonly listener: string;
   readonly onlyBroker: Endpoint | undefined;
@@ -102,21 +109,21 @@ interface Pending {
   response: readonly Uint8Array[] | undefined;
   onSent: (() => void) | undefined;
   stop: (() => void) | undefined;
-  hurry: (() => void) | undefined;
+  endLongPoll: (() => void) | undefined;
 }
 
-export class Connection implements SocketEvents, ProducerOutlet, Arriving {
+export class KafkaConnection implements SocketEvents, PausableProducer, ReceivingConnection {
   readonly client: KafkaClient;
   readonly openedMs: number;
   readonly #socket: Socket;
   readonly #login: ClientLogin;
   readonly #throttle: ClientThrottle;
-  readonly #offsetBurst: OffsetBurst;
-  readonly #turnstile: Turnstile;
+  readonly #offsetBurst: ListOffsetsBurst;
+  readonly #turnstile: RequestGate;
   readonly #pipeline = Symbol('pipeline');
-  readonly #deps: ConnectionDeps;
+  readonly #deps: KafkaConnectionDeps;
   readonly #reader: FrameReader;
-  readonly #unread: Reservation;
+  readonly #unread: MemoryReservation;
   /** Requests whose responses are not sent yet: first the started ones, then the waiting ones. */
   readonly #queue: Pending[] = [];
   /** True until the first bytes arrive on the connection. */
@@ -130,7 +137,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
    * only such clients.
    */
   #isProducer = false;
-  /** True while the broker holds back this connection's Produce requests: see `ProducerGate`. */
+  /** True while the broker holds back this connection's Produce requests: see `ProducerBackpressure`. */
   #areProducersHeld = false;
   /** When the client stopped reading its responses. Undefined while it reads them. */
   #blockedMs: number | undefined;
@@ -139,18 +146,18 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
   /** Whether the broker has closed the connection. No request starts after that. */
   #isClosed = false;
   /** The socket has ended: nothing is sent any more. */
-  #isGone = false;
+  #isSocketEnded = false;
   /** True while received bytes are being parsed into requests, so that more requests may still be queued. */
   #isReading = false;
   /** The socket has ended, and no request is left to start. */
   #hasEnded = false;
   #usedMs: number;
-  #silence: TimerHandle | undefined;
+  #idleTimer: TimerHandle | undefined;
 
   constructor(
     socket: Socket,
-    { listener, onlyBroker, ...options }: ConnectionOptions,
-    deps: ConnectionDeps,
+    { listener, onlyBroker, ...options }: KafkaConnectionOptions,
+    deps: KafkaConnectionDeps,
   ) {
     this.#socket = socket;
     this.#deps = deps;
@@ -158,8 +165,8 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
     const onRevoked = ({ message }: ApiError): void => this.client.close(message);
     this.#login = new ClientLogin({ ...options, tls: socket.origin.tls, onRevoked }, deps);
     this.#throttle = new ClientThrottle(deps, () => this.#advance());
-    this.#offsetBurst = new OffsetBurst(deps, () => this.#advance());
-    this.#turnstile = deps.threadBudget.turnstile(() => this.#advance());
+    this.#offsetBurst = new ListOffsetsBurst(deps, () => this.#advance());
+    this.#turnstile = deps.threadBudget.requestGate(() => this.#advance());
     this.client = {
       login: this.#login,
       outlet: this,
@@ -180,8 +187,8 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
         this.close();
       },
       onSilence: (ms, then) => {
-        this.#silence?.cancel();
-        this.#silence = deps.timers.after(ms, then);
+        this.#idleTimer?.cancel();
+        this.#idleTimer = deps.timers.after(ms, then);
       },
     };
     this.openedMs = this.#usedMs = deps.clock.monotonicMs();
@@ -214,8 +221,8 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
   onBytes(bytes: Uint8Array): void {
     if (this.#isClosed || this.#hasEnded) return;
     this.#usedMs = this.#deps.clock.monotonicMs();
-    this.#silence?.cancel();
-    const other = this.#isNew ? otherProtocol(bytes) : undefined;
+    this.#idleTimer?.cancel();
+    const other = this.#isNew ? wrongProtocolMessage(bytes) : undefined;
     this.#isNew = false;
     if (other === undefined) this.#read(() => this.#reader.push(bytes));
     else this.#reject(new MalformedMessage(other));
@@ -228,7 +235,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
   }
 
   onEnd(): void {
-    this.#isGone = true;
+    this.#isSocketEnded = true;
     this.#review();
     this.onDrain();
   }
@@ -238,7 +245,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
     this.#login.close();
     this.#throttle.close();
     this.#offsetBurst.close();
-    this.#silence?.cancel();
+    this.#idleTimer?.cancel();
     for (const { isAnswered, stop, onSent } of this.#queue.splice(0)) {
       if (isAnswered) onSent?.();
       else stop?.();
@@ -273,22 +280,22 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
   }
 
   #hasRoom(size: number, start: Uint8Array): boolean {
-    if (size <= UNCOUNTED_BYTES) return true;
+    if (size <= SMALL_REQUEST_BYTES) return true;
     if (this.#deps.apis.get(apiKeyOf(start) ?? -1)?.isPipelined === true) this.#isProducer = true;
     if (this.isHeld) return false;
     // Allocate no buffer for an incoming request that could not start yet because of earlier ones
     // on this connection. This check is repeated when those are done.
     const isProducing = this.#queue[this.#started - 1]?.api.isPipelined === true;
     if (this.#queue.length > this.#started || (this.#unanswered > 0 && !isProducing)) return false;
-    return this.#deps.arrivals.take(this, size, this.#deps.clock.monotonicMs());
+    return this.#deps.arrivals.reserve(this, size, this.#deps.clock.monotonicMs());
   }
 
   #review(): void {
     if (this.#hasEnded) return;
     const isWaiting = this.#queue.length > this.#started;
     const hasMore = isWaiting || this.#reader.isWaiting || this.#isReading;
-    if (this.#isGone && (this.#isClosed || !hasMore)) this.#end();
-    if (this.#isGone || this.#isClosed) return;
+    if (this.#isSocketEnded && (this.#isClosed || !hasMore)) this.#end();
+    if (this.#isSocketEnded || this.#isClosed) return;
     const isBusy =
       isWaiting || this.#queue.length >= REQUESTS_MAX || this.#queuedBytes > REQUEST_BYTES_MAX;
     const isPaused =
@@ -304,7 +311,9 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
   #read(read: () => void): void {
     if (this.#isClosed || this.#hasEnded) return;
     this.#isReading = true;
-    this.#reader.bytesMax = this.#login.isStranger ? LOGIN_BYTES_MAX : this.#deps.requestBytesMax;
+    this.#reader.bytesMax = this.#login.isUnauthenticated
+      ? LOGIN_BYTES_MAX
+      : this.#deps.requestBytesMax;
     try {
       read();
     } catch (thrown) {
@@ -324,8 +333,8 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
     const [min, max] = api?.request.versions ?? [0, -1];
     const isKnown = version >= min && version <= max;
     if (api === undefined || (!isKnown && apiKey !== ApiVersionsApi.key)) {
-      if (api === undefined) throw new MalformedMessage(unsupportedApi(apiKey));
-      throw new MalformedMessage(unsupportedVersion(apiKey, version));
+      if (api === undefined) throw new MalformedMessage(unsupportedApiMessage(apiKey));
+      throw new MalformedMessage(unsupportedVersionMessage(apiKey, version));
     }
     if (api.isPipelined !== true && frame.length > MESSAGE_BYTES_MAX) {
       throw new MalformedMessage(tooLarge(apiKey, frame.length));
@@ -345,7 +354,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
       response: undefined,
       onSent: undefined,
       stop: undefined,
-      hurry: undefined,
+      endLongPoll: undefined,
     });
     this.#queuedBytes += frame.length;
     if (api.isPipelined === true) this.#isProducer = true;
@@ -371,7 +380,8 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
     if (this.#isAdvancing) return;
     this.#isAdvancing = true;
     this.#sendAnswered();
-    while (this.#startNext() || this.#stopLast() || this.#hurryLast()) this.#sendAnswered();
+    while (this.#startNext() || this.#cancelWaitingRequest() || this.#endLongPoll())
+      this.#sendAnswered();
     this.#isAdvancing = false;
     if (this.#reader.isWaiting && this.#queue.length === this.#started) this.onRoom();
     else this.#review();
@@ -388,7 +398,8 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
     const isAmongItsKind = api.isPipelined === true && this.#queue[this.#started - 1]?.api === api;
     if (this.#unanswered > 0 && !isAmongItsKind) return false;
     const caller = this.#admit(next);
-    if (caller === undefined || !this.#turnstile(caller, `Kafka ${nameOf(api.key)}`)) return false;
+    if (caller === undefined || !this.#turnstile(caller, `Kafka ${apiNameOf(api.key)}`))
+      return false;
     this.#started += 1;
     this.#unanswered += 1;
     this.#start(next, caller);
@@ -402,7 +413,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
   #admit({ header: { apiKey, version, clientId }, arrivedMs }: Pending): Caller | undefined {
     const asking = kafkaCaller(this.client, clientId ?? '', () => ({
       atMs: arrivedMs,
-      isAbandoned: this.#isGone,
+      isAbandoned: this.#isSocketEnded,
       pipeline: this.#pipeline,
     }));
     try {
@@ -422,20 +433,20 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
    * After the client has disconnected, cancels a waiting request such as a Fetch, so that the
    * requests behind it can run. Returns whether it cancelled one.
    */
-  #stopLast(): boolean {
-    const last = this.#isGone ? this.#queue[this.#started - 1] : undefined;
+  #cancelWaitingRequest(): boolean {
+    const last = this.#isSocketEnded ? this.#queue[this.#started - 1] : undefined;
     if (last?.stop === undefined || last.isAnswered) return false;
     this.#answered(last, undefined, undefined);
     last.stop();
     return true;
   }
 
-  #hurryLast(): boolean {
+  #endLongPoll(): boolean {
     const last = this.#queue[this.#started - 1];
-    const hurry = last?.hurry;
+    const hurry = last?.endLongPoll;
     if (hurry === undefined || last?.isAnswered !== false) return false;
     if (!this.#queue.some(({ api }) => api.isUrgent === true)) return false;
-    last.hurry = undefined;
+    last.endLongPoll = undefined;
     this.#deps.workarounds.count('interrupted_fetch');
     hurry();
     return true;
@@ -448,7 +459,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
     if (this.#started === this.#queue.length) this.#deps.arrivals.release(this);
     if (version > api.request.versions[1]) {
       const response = unsupportedApiVersions(this.#deps.apis.values(), correlationId);
-      this.#deps.metrics.answered(api.key, 0, { errorCode: errorNumber('UNSUPPORTED_VERSION') });
+      this.#deps.metrics.answered(api.key, 0, { errorCode: kafkaErrorCode('UNSUPPORTED_VERSION') });
       this.#answered(pending, response, undefined);
       return;
     }
@@ -458,9 +469,9 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
       version,
       onGone: (stop) => {
         pending.stop = stop;
-        if (this.#isGone) this.#advance();
+        if (this.#isSocketEnded) this.#advance();
       },
-      onUrgent: (hurry) => (pending.hurry = hurry),
+      onUrgent: (hurry) => (pending.endLongPoll = hurry),
     };
     try {
       const request = api.request.decodeFrom(frame, bodyAt, version, CLIENT_ITEMS_MAX);
@@ -483,7 +494,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
     const { memory } = pending;
     // Free the request's buffer only after this event-loop turn. Produced batches still point into
     // the buffer, and are sent to the followers at the end of the turn.
-    if (memory !== undefined) this.#deps.timers.soon(() => this.#deps.memory.give(memory));
+    if (memory !== undefined) this.#deps.timers.soon(() => this.#deps.memory.release(memory));
     if (this.#hasEnded || pending.isAnswered) {
       onSent?.();
       return;
@@ -521,7 +532,7 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
       this.#started -= 1;
       this.#queuedBytes -= next.bytes;
       const { response, onSent } = next;
-      if (response === undefined || this.#isGone) onSent?.();
+      if (response === undefined || this.#isSocketEnded) onSent?.();
       else if (!this.#socket.send(response, onSent)) {
         this.#blockedMs ??= this.#deps.clock.monotonicMs();
         const bytes = response.reduce((sum, part) => sum + part.length, 0);
@@ -538,10 +549,10 @@ export class Connection implements SocketEvents, ProducerOutlet, Arriving {
   #reject(thrown: unknown): void {
     if (this.#isClosed) return;
     const isRefused = thrown instanceof MalformedMessage || thrown instanceof ApiError;
-    const when = this.#login.isStranger ? 'before the login: ' : '';
+    const when = this.#login.isUnauthenticated ? 'before the login: ' : '';
     const facts = { peer: this.client.peer, reason: when + messageOf(thrown) };
     if (thrown instanceof MalformedMessage)
-      this.#login.unreadable(kafkaCaller(this.client, ''), facts.reason);
+      this.#login.onMalformedRequest(kafkaCaller(this.client, ''), facts.reason);
     if (isRefused) this.#deps.logger.warn(DISCONNECTED, facts);
     else this.#deps.logger.error('a Kafka connection failed', facts);
     this.close();

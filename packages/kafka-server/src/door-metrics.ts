@@ -75,7 +75,7 @@ const NAMES: Readonly<Record<number, string>> = {
   92: 'DeleteShareGroupOffsets',
   17_000: 'MirrorSource',
 };
-export const nameOf = (key: number): string => NAMES[key] ?? String(key);
+export const apiNameOf = (key: number): string => NAMES[key] ?? String(key);
 
 const ERROR_NAMES: ReadonlyMap<number, string> = new Map(
   Object.entries(ERRORS).map(([name, { number }]) => [number, name]),
@@ -90,7 +90,7 @@ const DEPTH = 3;
 /** How many items of each list in a response are searched for error codes. */
 const ITEMS_MAX = 1_000;
 
-export class DoorMetrics {
+export class KafkaApiMetrics {
   readonly #metrics: Metrics;
   readonly #seconds = new Map<number, Histogram>();
   readonly #errors = new Map<string, Counter>();
@@ -106,12 +106,12 @@ export class DoorMetrics {
     let seconds = this.#seconds.get(key);
     if (seconds === undefined) {
       const help = 'Time from the arrival of a request of a Kafka client to its response.';
-      const labels = { api: nameOf(key) };
+      const labels = { api: apiNameOf(key) };
       seconds = this.#metrics.histogram('relevo_kafka_seconds', help, BUCKETS_S, labels);
       this.#seconds.set(key, seconds);
     }
     seconds.observe(ms / 1000);
-    eachError(key, response, (error) => this.#failed(key, error));
+    forEachErrorCode(key, response, (error) => this.#failed(key, error));
   }
 
   #failed(key: number, error: number): void {
@@ -120,7 +120,7 @@ export class DoorMetrics {
     let counter = this.#errors.get(id);
     if (counter === undefined) {
       const help = 'Errors in responses to Kafka clients, one for each partition, topic or group.';
-      const labels = { api: nameOf(key), error: code };
+      const labels = { api: apiNameOf(key), error: code };
       counter = this.#metrics.counter('relevo_kafka_errors_total', help, labels);
       this.#errors.set(id, counter);
     }
@@ -132,7 +132,11 @@ export class DoorMetrics {
  * Calls `found` for each error code in a response. Produce and Fetch are frequent, and Metadata is
  * large, so their fields are read directly instead of by the generic search.
  */
-export function eachError(key: number, response: unknown, found: (error: number) => void): void {
+export function forEachErrorCode(
+  key: number,
+  response: unknown,
+  found: (error: number) => void,
+): void {
   if (key === 0) {
     // The cast is safe, because API key 0 is Produce.
     const { responses = [] } = (response ?? {}) as Partial<ProduceResponse>;

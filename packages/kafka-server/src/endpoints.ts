@@ -4,11 +4,11 @@ import type { HostPort } from '@relevo/base/host-port';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Caller } from '@relevo/services/core/caller';
-import type { Broker, PartitionAddress, Topics } from '@relevo/services/core/topics';
+import type { Broker, PartitionAddress, TopicMetadataService } from '@relevo/services/core/topics';
 import type { Endpoint, KafkaClient } from './api.ts';
 
-export interface EndpointsDeps {
-  readonly topics: Pick<Topics, 'brokers' | 'broker' | 'leader'>;
+export interface BrokerEndpointsDeps {
+  readonly topics: Pick<TopicMetadataService, 'brokers' | 'broker' | 'leader'>;
   readonly brokerId: BrokerId;
   /** Whether this broker is cut off from the cluster, and has probably been fenced. Default: always false. */
   readonly isIsolated?: () => boolean;
@@ -16,10 +16,10 @@ export interface EndpointsDeps {
   readonly usesDialedHost: (listener: string, isProxied: boolean) => boolean;
 }
 
-export class Endpoints {
-  readonly #deps: EndpointsDeps;
+export class BrokerEndpoints {
+  readonly #deps: BrokerEndpointsDeps;
 
-  constructor(deps: EndpointsDeps) {
+  constructor(deps: BrokerEndpointsDeps) {
     this.#deps = deps;
   }
 
@@ -42,7 +42,7 @@ export class Endpoints {
 
   #of(broker: Broker, client: KafkaClient): Endpoint | undefined {
     const registered = addressOf(broker);
-    const at = registered && (this.#asReached(broker, registered, client) ?? registered);
+    const at = registered && (this.#withDialedHost(broker, registered, client) ?? registered);
     const rack = broker.rack === '' ? null : broker.rack;
     // If this broker is cut off from the cluster, report it as fenced. Clients keep asking it for
     // (stale) metadata for as long as it is in the list of brokers.
@@ -56,7 +56,7 @@ export class Endpoints {
    * configured host. Returns that address for `broker`. Returns undefined if the listener is not
    * set up that way, or if `broker` is on a different host than this broker.
    */
-  #asReached(broker: Broker, registered: HostPort, client: KafkaClient): HostPort | undefined {
+  #withDialedHost(broker: Broker, registered: HostPort, client: KafkaClient): HostPort | undefined {
     const { brokerId, topics, usesDialedHost } = this.#deps;
     if (!usesDialedHost(client.listener, client.isProxied)) return undefined;
     const here = topics.broker(client, brokerId);

@@ -5,13 +5,13 @@ import type { Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { Caller } from '@relevo/services/core/caller';
 import type { ReadRefusal } from '@relevo/services/core/offsets';
 import { checkCount } from '@relevo/services/core/request-limits';
-import { api } from './api.ts';
-import type { KafkaApi, KafkaCall, Messages } from './api.ts';
-import { errorNumber, wireErrorOf } from './error-numbers.ts';
+import { defineApi } from './api.ts';
+import type { KafkaApi, KafkaCall, ApiMessageTypes } from './api.ts';
+import { kafkaErrorCode, wireErrorOf } from './error-numbers.ts';
 import type { WireError } from './error-numbers.ts';
-import { inParts } from './in-parts.ts';
-import type { PartsDeps } from './in-parts.ts';
-import { codeForName } from './topic-names.ts';
+import { processInSlices } from './in-parts.ts';
+import type { SlicedWorkDeps } from './in-parts.ts';
+import { errorCodeForTopicName } from './topic-names.ts';
 
 /** Limit for the entries, such as topics to create, in one request. */
 const ENTRIES_MAX = 5000;
@@ -40,7 +40,7 @@ export interface EntryHandler<Entry, Result> {
 
 interface EntriesApi<Request, Response, Entry, Result>
   extends
-    Messages<Request, Response>,
+    ApiMessageTypes<Request, Response>,
     Pick<EntryHandler<Entry, Result>, 'keyOf' | 'refuse' | 'atOnceMax'> {
   readonly entriesOf: (request: Request) => readonly Entry[];
   readonly handle: (caller: Caller, entry: Entry, request: Request) => Promise<Result>;
@@ -52,12 +52,12 @@ interface EntriesApi<Request, Response, Entry, Result>
  * Defines a Kafka API whose request lists entries, such as topics to create, and whose response has
  * one result for each.
  */
-export function entriesApi<Request, Response, Entry, Result>(
+export function definePerEntryApi<Request, Response, Entry, Result>(
   deps: EntriesDeps,
   definition: EntriesApi<Request, Response, Entry, Result>,
 ): KafkaApi {
   const { entriesOf, handle, refuse, timeoutOf, responseOf } = definition;
-  return api<Request, Response>(deps, {
+  return defineApi<Request, Response>(deps, {
     ...definition,
     handle: (request, { caller }) =>
       handleEntries(deps, entriesOf(request), {
@@ -69,7 +69,7 @@ export function entriesApi<Request, Response, Entry, Result>(
   });
 }
 
-interface PartitionsApi<Request, Response, Found> extends Messages<Request, Response> {
+interface PartitionsApi<Request, Response, Found> extends ApiMessageTypes<Request, Response> {
   /** Whether the request changes nothing, so that a large one may be handled in parts. Default: false. */
   readonly onlyReads?: boolean;
   /** Calls the service, and returns one outcome per partition, in the order of the request. */
@@ -87,19 +87,19 @@ interface WithPartitions {
 }
 
 /** Defines an API whose request lists partitions by topic name, and gets one outcome for each. */
-export const partitionsApi = <
+export const definePerPartitionApi = <
   Request extends WithPartitions,
   Response,
   Found extends { readonly kind: string },
 >(
-  deps: EntriesDeps & PartsDeps,
+  deps: EntriesDeps & SlicedWorkDeps,
   { ask, responseOf, onlyReads = false, ...messages }: PartitionsApi<Request, Response, Found>,
 ): KafkaApi =>
-  api<Request, Response>(deps, {
+  defineApi<Request, Response>(deps, {
     ...messages,
     handle: async (request, call) => {
       const asked = onlyReads
-        ? inParts(deps, request.topics, {
+        ? processInSlices(deps, request.topics, {
             key: messages.key,
             caller: call.caller,
             sizeOf: ({ partitions }) => 1 + partitions.length,
@@ -110,7 +110,10 @@ export const partitionsApi = <
       const next = (): Found | WireError => {
         const outcome = defined(outcomes.next().value, 'an outcome');
         if (!isRefused(outcome)) return outcome;
-        return { errorCode: errorNumber(codeForName(outcome.code)), errorMessage: outcome.message };
+        return {
+          errorCode: kafkaErrorCode(errorCodeForTopicName(outcome.code)),
+          errorMessage: outcome.message,
+        };
       };
       return responseOf(request, next, call.version);
     },
@@ -134,7 +137,7 @@ export async function handleEntries<Entry, Result>(
     ? [...new Map(entries.map((entry) => [keyOf(entry), entry])).values()]
     : entries;
   const twice = repeated(keyOf ? entries.map(keyOf) : []);
-  const limit = new TimeLimit(timers, timeoutMs);
+  const limit = new RequestTimeout(timers, timeoutMs);
   const outcomeOf = async (entry: Entry): Promise<Result> => {
     try {
       limit.check();
@@ -155,7 +158,7 @@ export async function handleEntries<Entry, Result>(
 }
 
 /** The client's timeout for one request. */
-class TimeLimit {
+class RequestTimeout {
   /** Rejects when the request's timeout expires. */
   readonly passed: Promise<never>;
   readonly #timer: TimerHandle | undefined;

@@ -2,7 +2,7 @@
 import { ApiError, ERRORS, messageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { LogFields, Logger } from '@relevo/base/ports';
-import { LimitError } from '@relevo/services/core/request-limits';
+import { RequestLimitError } from '@relevo/services/core/request-limits';
 
 /**
  * Maps error codes that Kafka lacks, or never sends to clients, to Kafka errors that make clients
@@ -18,7 +18,7 @@ const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
   LOG_TRUNCATED: 'OFFSET_OUT_OF_RANGE',
 };
 
-export const errorNumber = (code: ErrorCode): number => ERRORS[INSTEAD[code] ?? code].number;
+export const kafkaErrorCode = (code: ErrorCode): number => ERRORS[INSTEAD[code] ?? code].number;
 
 export interface WireError {
   readonly errorCode: number;
@@ -31,7 +31,7 @@ export interface WireError {
  */
 const MESSAGE_CHARACTERS_MAX = 1000;
 
-export const shortened = (text: string): string =>
+export const truncateMessage = (text: string): string =>
   text.length > MESSAGE_CHARACTERS_MAX ? `${text.slice(0, MESSAGE_CHARACTERS_MAX)} …` : text;
 
 /**
@@ -40,16 +40,19 @@ export const shortened = (text: string): string =>
  */
 export function wireErrorOf(thrown: unknown, logger: Logger, request?: LogFields): WireError {
   if (thrown instanceof ApiError) {
-    if (thrown instanceof LimitError || thrown.cause instanceof LimitError) {
+    if (thrown instanceof RequestLimitError || thrown.cause instanceof RequestLimitError) {
       logger.warn('a Kafka request was refused at a limit', { ...request, reason: thrown.message });
     }
-    return { errorCode: errorNumber(thrown.code), errorMessage: shortened(thrown.message) };
+    return {
+      errorCode: kafkaErrorCode(thrown.code),
+      errorMessage: truncateMessage(thrown.message),
+    };
   }
   const error = thrown instanceof Error ? (thrown.stack ?? thrown.message) : messageOf(thrown);
   logger.error('a Kafka request failed', { error });
   const errorMessage = `the broker failed to handle the request (${messageOf(thrown)}); see its log`;
   return {
-    errorCode: errorNumber('UNKNOWN_SERVER_ERROR'),
-    errorMessage: shortened(errorMessage),
+    errorCode: kafkaErrorCode('UNKNOWN_SERVER_ERROR'),
+    errorMessage: truncateMessage(errorMessage),
   };
 }

@@ -15,7 +15,7 @@ import type { Clock, Random } from '@relevo/base/ports';
 import type { StateBudgets } from '@relevo/base/state-budgets';
 import type { FetchPartition, FetchRequest } from '@relevo/kafka-protocol/gen/fetch-request';
 import type { FetchTarget } from '@relevo/services/core/fetches';
-import type { Topics } from '@relevo/services/core/topics';
+import type { TopicMetadataService } from '@relevo/services/core/topics';
 
 /**
  * Limit for cached fetch sessions. It is Kafka's default for
@@ -25,7 +25,7 @@ export const SESSIONS_MAX = 1_000;
 /** Limit for the partitions in all fetch sessions together. */
 export const SESSION_PARTITIONS_MAX = 500_000;
 /** A fetch session must be idle for this long before it is evicted for a new one. */
-export const KEPT_MS = 120_000;
+export const SESSION_EVICTION_IDLE_MS = 120_000;
 /** The estimated heap memory of a partition and of a topic (excluding its name) in a fetch session. */
 const [PARTITION_BYTES, TOPIC_BYTES] = [150, 250];
 const EPOCH_MAX = 2 ** 31 - 1;
@@ -36,7 +36,7 @@ const LAST_EPOCH = -1;
 const IDS_FROM = 13;
 
 /** A partition that a consumer fetches, with the high watermark and log start last sent to it. */
-export class ReadPartition implements FetchTarget {
+export class FetchSessionPartition implements FetchTarget {
   /** The topic's name. Empty if the client uses topic ids. */
   readonly topic: string;
   readonly partition: number;
@@ -45,8 +45,8 @@ export class ReadPartition implements FetchTarget {
   leaderEpoch = -1;
   lastEpoch = -1;
   maxBytes = 0;
-  toldHighWatermark = -1;
-  toldLogStart = -1;
+  sentHighWatermark = -1;
+  sentLogStart = -1;
 
   constructor(topic: string, topicId: string, partition: number) {
     this.topic = topic;
@@ -67,19 +67,19 @@ export class ReadPartition implements FetchTarget {
    * whether either has changed. The last stable offset is not tracked, because it never changes
    * unless one of those two offsets does.
    */
-  tell(highWatermark: number, logStart: number): boolean {
-    const isNew = highWatermark !== this.toldHighWatermark || logStart !== this.toldLogStart;
-    this.toldHighWatermark = highWatermark;
-    this.toldLogStart = logStart;
+  markSent(highWatermark: number, logStart: number): boolean {
+    const isNew = highWatermark !== this.sentHighWatermark || logStart !== this.sentLogStart;
+    this.sentHighWatermark = highWatermark;
+    this.sentLogStart = logStart;
     return isNew;
   }
 }
 
-class Session {
+class FetchSession {
   readonly id: number;
   readonly usesIds: boolean;
-  readonly #byTopic = new Map<string, Map<number, ReadPartition>>();
-  #all: readonly ReadPartition[] | undefined;
+  readonly #byTopic = new Map<string, Map<number, FetchSessionPartition>>();
+  #all: readonly FetchSessionPartition[] | undefined;
   /** The version of the cluster metadata with which this session's topic names were last resolved to ids. */
   #version = -1;
   epoch = 1;
@@ -93,12 +93,12 @@ class Session {
     this.usedMs = usedMs;
   }
 
-  get partitions(): readonly ReadPartition[] {
+  get partitions(): readonly FetchSessionPartition[] {
     this.#all ??= [...this.#byTopic.values()].flatMap((ofTopic) => [...ofTopic.values()]);
     return this.#all;
   }
 
-  add(read: ReadPartition): void {
+  add(read: FetchSessionPartition): void {
     const key = this.usesIds ? read.topicId : read.topic;
     let ofTopic = this.#byTopic.get(key);
     if (ofTopic === undefined) this.#byTopic.set(key, (ofTopic = new Map()));
@@ -111,7 +111,7 @@ class Session {
     this.#all = undefined;
   }
 
-  find(key: string, partition: number): ReadPartition | undefined {
+  find(key: string, partition: number): FetchSessionPartition | undefined {
     return this.#byTopic.get(key)?.get(partition);
   }
 
@@ -141,8 +141,8 @@ class Session {
 }
 
 /** What a Fetch request asks for, after merging it with its fetch session. */
-export interface FetchAsked {
-  readonly partitions: readonly ReadPartition[];
+export interface ResolvedFetch {
+  readonly partitions: readonly FetchSessionPartition[];
   /** Whether the response lists only partitions with records, errors or changed offsets. */
   readonly isIncremental: boolean;
   /**
@@ -156,13 +156,13 @@ export interface FetchSessionsDeps {
   readonly stateBudgets: StateBudgets;
   readonly clock: Clock;
   readonly random: Random;
-  readonly topics: Pick<Topics, 'named' | 'stamp'>;
+  readonly topics: Pick<TopicMetadataService, 'named' | 'stamp'>;
 }
 
 export class FetchSessions {
   readonly #deps: FetchSessionsDeps;
   /** The fetch sessions by id, with the least recently used first. */
-  readonly #sessions = new Map<number, Session>();
+  readonly #sessions = new Map<number, FetchSession>();
   #size = 0;
 
   constructor(deps: FetchSessionsDeps) {
@@ -177,7 +177,7 @@ export class FetchSessions {
    * Applies a request to its fetch session, and returns the partitions to read. Returns an error
    * code if the session is gone or the request does not continue it.
    */
-  read(request: FetchRequest, version: number): FetchAsked | ErrorCode {
+  read(request: FetchRequest, version: number): ResolvedFetch | ErrorCode {
     const { sessionId, sessionEpoch } = request;
     if (sessionEpoch !== FIRST_EPOCH && sessionEpoch !== LAST_EPOCH) {
       return this.#continue(request, version);
@@ -192,14 +192,16 @@ export class FetchSessions {
     };
   }
 
-  #all({ topics }: FetchRequest, version: number): readonly ReadPartition[] {
+  #all({ topics }: FetchRequest, version: number): readonly FetchSessionPartition[] {
     return topics.flatMap(({ topic, topicId, partitions }) => {
       const id = version >= IDS_FROM ? topicId : this.#deps.topics.named(topic).topicId;
-      return partitions.map((one) => new ReadPartition(topic, id, one.partition).update(one));
+      return partitions.map((one) =>
+        new FetchSessionPartition(topic, id, one.partition).update(one),
+      );
     });
   }
 
-  #continue(request: FetchRequest, version: number): FetchAsked | ErrorCode {
+  #continue(request: FetchRequest, version: number): ResolvedFetch | ErrorCode {
     const { sessionId, sessionEpoch, topics, forgottenTopicsData } = request;
     const session = this.#sessions.get(sessionId);
     const usesIds = version >= IDS_FROM;
@@ -220,7 +222,7 @@ export class FetchSessions {
         if (known !== undefined) known.update(one);
         else {
           const id = usesIds ? topicId : this.#deps.topics.named(topic).topicId;
-          session.add(new ReadPartition(topic, id, one.partition).update(one));
+          session.add(new FetchSessionPartition(topic, id, one.partition).update(one));
         }
       }
     }
@@ -242,7 +244,7 @@ export class FetchSessions {
   }
 
   /** Creates a fetch session and returns its id, or 0 if the session cache is full. */
-  #begin(partitions: readonly ReadPartition[], usesIds: boolean): number {
+  #begin(partitions: readonly FetchSessionPartition[], usesIds: boolean): number {
     const nowMs = this.#deps.clock.monotonicMs();
     while (
       this.#sessions.size >= SESSIONS_MAX ||
@@ -250,10 +252,11 @@ export class FetchSessions {
       !this.#deps.stateBudgets.hasRoom('fetch_sessions', PARTITION_BYTES * partitions.length)
     ) {
       const [oldest] = this.#sessions.values();
-      if (oldest === undefined || nowMs - oldest.usedMs < KEPT_MS) return NO_SESSION;
+      if (oldest === undefined || nowMs - oldest.usedMs < SESSION_EVICTION_IDLE_MS)
+        return NO_SESSION;
       this.#remove(oldest.id);
     }
-    const session = new Session(this.#newId(), usesIds, nowMs);
+    const session = new FetchSession(this.#newId(), usesIds, nowMs);
     for (const read of partitions) session.add(read);
     this.#sessions.set(session.id, session);
     this.#size += session.size;

@@ -2,18 +2,22 @@
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
-import type { Caller, GroupCalls, MemberClaim } from '@relevo/coordination/groups/group-calls';
+import type {
+  Caller,
+  GroupCalls,
+  ClaimedMembership,
+} from '@relevo/coordination/groups/group-calls';
 import type { TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
-import type { ClientCall } from '@relevo/groups/group-rules';
-import { clientOf } from '@relevo/groups/group-service';
+import type { ClientGroupCall } from '@relevo/groups/group-rules';
+import { clientIdentityOf } from '@relevo/groups/group-service';
 import type { GroupService } from '@relevo/groups/group-service';
 import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
-import type { Topics } from '@relevo/services/core/topics';
-import { api } from './api.ts';
+import type { TopicMetadataService } from '@relevo/services/core/topics';
+import { defineApi } from './api.ts';
 import type { KafkaApi, KafkaCall } from './api.ts';
 import type { WireError } from './error-numbers.ts';
-import { retriedCode } from './retried-codes.ts';
-import type { Workarounds } from './workarounds.ts';
+import { toRetriableCode } from './retried-codes.ts';
+import type { ClientWorkarounds } from './workarounds.ts';
 
 /** What a group API needs besides the request's body. */
 export interface GroupRequestContext {
@@ -28,12 +32,12 @@ export interface GroupRequestContext {
  * Defines a Kafka API that is served by a single call to the group coordinator: how to convert the
  * request to that call, and its result to the response. The conversions have no side effects.
  */
-export interface GroupApi<Kind extends ClientCall, Request, Response> extends ApiMessages<
+export interface GroupApi<Kind extends ClientGroupCall, Request, Response> extends ApiMessages<
   Request,
   Response
 > {
   readonly kind: Kind;
-  readonly observe?: (request: Request, workarounds: Workarounds) => void;
+  readonly observe?: (request: Request, workarounds: ClientWorkarounds) => void;
   /** Converts the Kafka request to the coordinator's call. May throw an ApiError. */
   readonly callOf: (request: Request, context: GroupRequestContext) => GroupCalls[Kind][0];
   readonly answer: (
@@ -47,29 +51,29 @@ export interface GroupApi<Kind extends ClientCall, Request, Response> extends Ap
 export interface GroupApiDeps {
   readonly logger: Logger;
   readonly groupService: GroupService;
-  readonly workarounds: Workarounds;
-  readonly topics: Pick<Topics, 'hasRight'>;
+  readonly workarounds: ClientWorkarounds;
+  readonly topics: Pick<TopicMetadataService, 'hasRight'>;
   readonly newMemberId: () => string;
 }
 
-export function groupApi<Kind extends ClientCall, Request, Response>(
+export function defineGroupApi<Kind extends ClientGroupCall, Request, Response>(
   deps: GroupApiDeps,
   { kind, observe, callOf, answer, refuse, ...messages }: GroupApi<Kind, Request, Response>,
 ): KafkaApi {
   const { groupService, newMemberId } = deps;
-  return api<Request, Response>(deps, {
+  return defineApi<Request, Response>(deps, {
     ...messages,
     handle: async (request, call) => {
       observe?.(request, deps.workarounds);
       const { version, caller } = call;
       const topics = groupService.catalog;
-      const context = { version, caller: clientOf(caller), topics, newMemberId };
+      const context = { version, caller: clientIdentityOf(caller), topics, newMemberId };
       // Stop waiting for the coordinator if the client disconnects: a JoinGroup can take minutes.
       const onStart = (forget: () => void): void => call.onGone(forget);
-      const asked = groupsFor(deps, call).callHere(caller, kind, callOf(request, context), {
+      const asked = groupServiceFor(deps, call).callHere(caller, kind, callOf(request, context), {
         onStart,
       });
-      return answer(await withCoordinatorCodes(asked), request, context);
+      return answer(await withCoordinatorErrorCodes(asked), request, context);
     },
     refuse: (error, request, { version }) => refuse(error, request, version),
   });
@@ -79,8 +83,10 @@ export function groupApi<Kind extends ClientCall, Request, Response>(
  * The group service for a client. For clients of `kafka.proxy`, which see this broker as the
  * coordinator of every group, it forwards calls to the real coordinator.
  */
-export const groupsFor = ({ groupService }: GroupApiDeps, { client }: KafkaCall): GroupService =>
-  client.onlyBroker === undefined ? groupService : groupService.passingOn;
+export const groupServiceFor = (
+  { groupService }: GroupApiDeps,
+  { client }: KafkaCall,
+): GroupService => (client.onlyBroker === undefined ? groupService : groupService.forwarding);
 
 /** Maps error codes that Kafka clients do not expect from a group coordinator to the codes sent instead. */
 const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
@@ -90,18 +96,19 @@ const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
 };
 
 /** Awaits a coordinator call, and replaces error codes that Kafka's coordinators never return. */
-export async function withCoordinatorCodes<Answer>(call: Promise<Answer>): Promise<Answer> {
+export async function withCoordinatorErrorCodes<Answer>(call: Promise<Answer>): Promise<Answer> {
   try {
     return await call;
   } catch (error) {
     if (!(error instanceof ApiError)) throw error;
     const { code, message } = error;
-    throw new ApiError(INSTEAD[code] ?? retriedCode('group', code), message, { cause: error });
+    throw new ApiError(INSTEAD[code] ?? toRetriableCode('group', code), message, { cause: error });
   }
 }
 
 /** Formats a client's IP address as Kafka does, with a leading slash: `/10.0.0.1`. */
-export const hostText = ({ host }: Caller): string => (host.startsWith('/') ? host : `/${host}`);
+export const formatClientHost = ({ host }: Caller): string =>
+  host.startsWith('/') ? host : `/${host}`;
 
 interface Claiming {
   readonly groupId: string;
@@ -109,7 +116,12 @@ interface Claiming {
   readonly groupInstanceId: string | null;
 }
 
-export const claimOf = (
+export const memberIdentityOf = (
   { groupId: group, memberId, groupInstanceId }: Claiming,
   memberEpoch: number,
-): MemberClaim => ({ group, memberId, memberEpoch, instanceId: groupInstanceId ?? undefined });
+): ClaimedMembership => ({
+  group,
+  memberId,
+  memberEpoch,
+  instanceId: groupInstanceId ?? undefined,
+});

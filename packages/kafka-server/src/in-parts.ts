@@ -5,16 +5,16 @@
  */
 import type { ThreadBudget } from '@relevo/base/thread-budget';
 import type { Caller } from '@relevo/services/core/caller';
-import { nameOf } from './door-metrics.ts';
+import { apiNameOf } from './door-metrics.ts';
 
 /** How many topics and partitions a part has. They take a few milliseconds. */
 const PART_SIZE_MAX = 2_000;
 
-export interface PartsDeps {
-  readonly threadBudget: Pick<ThreadBudget, 'turn'>;
+export interface SlicedWorkDeps {
+  readonly threadBudget: Pick<ThreadBudget, 'waitForTurn'>;
 }
 
-export interface PartsWork<Entry, Result> {
+export interface SlicedWork<Entry, Result> {
   /** The API and the caller whose time is used. */
   readonly key: number;
   readonly caller: Caller;
@@ -24,16 +24,16 @@ export interface PartsWork<Entry, Result> {
 }
 
 /** Returns the results of all parts, in order. Entries that fit into one part are handled at once. */
-export async function inParts<Entry, Result>(
-  { threadBudget }: PartsDeps,
+export async function processInSlices<Entry, Result>(
+  { threadBudget }: SlicedWorkDeps,
   entries: readonly Entry[],
-  { key, caller, sizeOf, handle }: PartsWork<Entry, Result>,
+  { key, caller, sizeOf, handle }: SlicedWork<Entry, Result>,
 ): Promise<readonly Result[]> {
   const parts = partsOf(entries, sizeOf);
   if (parts.length <= 1) return handle(entries);
   const results: (readonly Result[])[] = [];
   for (const part of parts) {
-    await threadBudget.turn(caller, `Kafka ${nameOf(key)}`);
+    await threadBudget.waitForTurn(caller, `Kafka ${apiNameOf(key)}`);
     results.push(await handle(part));
   }
   return results.flat();

@@ -1,4 +1,4 @@
-import type { ReadEnd } from '@relevo/services/core/fetches';
+import type { ReadIsolation } from '@relevo/services/core/fetches';
 
 const READ_UNCOMMITTED = 0;
 
@@ -6,5 +6,5 @@ const READ_UNCOMMITTED = 0;
  * Maps an isolation level to how far a request may read: the high watermark (`committed`) or the
  * last stable offset (`stable`). An unknown level counts as read_committed, which shows less.
  */
-export const readEndOf = (isolationLevel: number): ReadEnd =>
+export const readIsolationOf = (isolationLevel: number): ReadIsolation =>
   isolationLevel === READ_UNCOMMITTED ? 'committed' : 'stable';

@@ -2,7 +2,7 @@
  * Merges entries that have the same key, such as topics with the same name. `withItems` builds the
  * merged entry from their combined items, such as partitions.
  */
-export function joined<Entry, Item>(
+export function mergeByKey<Entry, Item>(
   entries: readonly Entry[],
   keyOf: (entry: Entry) => string,
   itemsOf: (entry: Entry) => readonly Item[],

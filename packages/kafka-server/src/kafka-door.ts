@@ -2,12 +2,12 @@
 import { brokerId, uuidFromBytes } from '@relevo/base/ids';
 import type { Cryptography, Memory, Metrics, Sockets } from '@relevo/base/ports';
 import type { GroupServices } from '@relevo/groups/create-group-services';
-import type { Component } from '@relevo/node/component';
+import type { NodeComponent } from '@relevo/node/component';
 import { usesDialedHost } from '@relevo/node/config/kafka-config';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { ShareSessions } from '@relevo/queues/services/share-sessions';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
-import type { Routing } from '@relevo/services/core/routing';
+import type { RequestRouter } from '@relevo/services/core/routing';
 import type { TransactionServices } from '@relevo/transactions/services/create-transaction-services';
 import type { ApiDeps } from './api-deps.ts';
 import type { KafkaApi } from './api.ts';
@@ -76,16 +76,16 @@ import { removeRaftVoter } from './apis/81-remove-raft-voter.ts';
 import { describeShareGroupOffsets } from './apis/90-describe-share-group-offsets.ts';
 import { alterShareGroupOffsets } from './apis/91-alter-share-group-offsets.ts';
 import { deleteShareGroupOffsets } from './apis/92-delete-share-group-offsets.ts';
-import { Endpoints } from './endpoints.ts';
-import { groupApi } from './group-api.ts';
+import { BrokerEndpoints } from './endpoints.ts';
+import { defineGroupApi } from './group-api.ts';
 import { KafkaListeners } from './kafka-listeners.ts';
-import { withMemberCodes } from './member-codes.ts';
-import { Forwarding } from './proxy/forwarding.ts';
-import type { ForwardingDeps } from './proxy/forwarding.ts';
+import { withMemberErrorCodes } from './member-codes.ts';
+import { RequestForwarder } from './proxy/forwarding.ts';
+import type { RequestForwarderDeps } from './proxy/forwarding.ts';
 import { proxiedApis } from './proxy/proxied-apis.ts';
 import { retryingSequenceGaps } from './sequence-gaps.ts';
-import { Workarounds } from './workarounds.ts';
-import { closingAtWrongBroker } from './wrong-broker.ts';
+import { ClientWorkarounds } from './workarounds.ts';
+import { disconnectIfWrongBroker } from './wrong-broker.ts';
 
 export interface KafkaDoorDeps
   extends
@@ -97,26 +97,26 @@ export interface KafkaDoorDeps
   readonly cryptography: Cryptography;
   readonly metrics: Metrics;
   readonly sockets: Sockets;
-  readonly routing: Routing;
+  readonly routing: RequestRouter;
   readonly isIsolated: () => boolean;
-  readonly brokerCalls: ForwardingDeps['brokerCalls'];
+  readonly brokerCalls: RequestForwarderDeps['brokerCalls'];
   readonly shareSessions: ShareSessions;
 }
 
-export function overKafka(config: NodeConfig, deps: KafkaDoorDeps): Component {
-  const workarounds = new Workarounds(deps);
+export function createKafkaDoor(config: NodeConfig, deps: KafkaDoorDeps): NodeComponent {
+  const workarounds = new ClientWorkarounds(deps);
   const apis = apisOf(config, deps, workarounds);
-  const forwarding = new Forwarding({ ...deps, apis });
+  const forwarding = new RequestForwarder({ ...deps, apis });
   const proxied = proxiedApis(apis, { ...deps, forwarding });
   const listeners = new KafkaListeners(config, {
     ...deps,
-    apis: withMemberCodes(
-      closingAtWrongBroker(retryingSequenceGaps(apis, deps.clock, workarounds), {
+    apis: withMemberErrorCodes(
+      disconnectIfWrongBroker(retryingSequenceGaps(apis, deps.clock, workarounds), {
         clock: deps.clock,
         brokerId: config['node.id'],
       }),
     ),
-    proxied: withMemberCodes(retryingSequenceGaps(proxied, deps.clock, workarounds)),
+    proxied: withMemberErrorCodes(retryingSequenceGaps(proxied, deps.clock, workarounds)),
     workarounds,
     onDisconnected: (client) => deps.shareSessions.disconnected(client),
   });
@@ -137,10 +137,10 @@ export function overKafka(config: NodeConfig, deps: KafkaDoorDeps): Component {
 function apisOf(
   config: NodeConfig,
   deps: KafkaDoorDeps,
-  workarounds: Workarounds,
+  workarounds: ClientWorkarounds,
 ): ReadonlyMap<number, KafkaApi> {
   const id = brokerId(config['node.id']);
-  const endpoints = new Endpoints({
+  const endpoints = new BrokerEndpoints({
     ...deps,
     brokerId: id,
     usesDialedHost: usesDialedHost(config),
@@ -160,13 +160,13 @@ function apisOf(
       fetch(parts),
       listOffsets(parts),
       metadata(parts),
-      groupApi(parts, OFFSET_COMMIT),
+      defineGroupApi(parts, OFFSET_COMMIT),
       offsetFetch(parts),
       findCoordinator(parts),
-      groupApi(parts, JOIN_GROUP),
-      groupApi(parts, HEARTBEAT),
-      groupApi(parts, LEAVE_GROUP),
-      groupApi(parts, SYNC_GROUP),
+      defineGroupApi(parts, JOIN_GROUP),
+      defineGroupApi(parts, HEARTBEAT),
+      defineGroupApi(parts, LEAVE_GROUP),
+      defineGroupApi(parts, SYNC_GROUP),
       describeGroups(parts),
       listGroups(parts),
       apiVersions(parts),
@@ -200,10 +200,10 @@ function apisOf(
       addRaftVoter(parts),
       removeRaftVoter(parts),
       deleteGroups(parts),
-      groupApi(parts, OFFSET_DELETE),
-      groupApi(parts, CONSUMER_GROUP_HEARTBEAT),
+      defineGroupApi(parts, OFFSET_DELETE),
+      defineGroupApi(parts, CONSUMER_GROUP_HEARTBEAT),
       consumerGroupDescribe(parts),
-      groupApi(parts, SHARE_GROUP_HEARTBEAT),
+      defineGroupApi(parts, SHARE_GROUP_HEARTBEAT),
       shareGroupDescribe(parts),
       shareFetch(parts),
       shareAcknowledge(parts),

@@ -13,21 +13,21 @@ import type {
 } from '@relevo/base/ports';
 import type { ThreadBudget } from '@relevo/base/thread-budget';
 import { kafkaListenerName } from '@relevo/node/config/kafka-config';
-import { securityOf } from '@relevo/node/config/listener-security';
+import { listenerSecurityOf } from '@relevo/node/config/listener-security';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
-import type { Produces } from '@relevo/services/core/produces';
-import type { Topics } from '@relevo/services/core/topics';
+import type { ProduceRequestHandler } from '@relevo/services/core/produces';
+import type { TopicMetadataService } from '@relevo/services/core/topics';
 import { LOGIN_TIMEOUT_MS } from '@relevo/services/security/logins';
 import type { Endpoint, KafkaApi, KafkaClient } from './api.ts';
-import { Arrivals } from './arrivals.ts';
+import { ReceiveMemory } from './arrivals.ts';
 import type { ClientLoginDeps } from './client-login.ts';
 import type { ClientThrottleDeps } from './client-throttle.ts';
-import { Connection } from './connection.ts';
-import { DoorMetrics } from './door-metrics.ts';
-import { ONLY_BROKER_ID } from './proxy/proxied-apis.ts';
-import type { Workarounds } from './workarounds.ts';
+import { KafkaConnection } from './connection.ts';
+import { KafkaApiMetrics } from './door-metrics.ts';
+import { PROXY_BROKER_ID } from './proxy/proxied-apis.ts';
+import type { ClientWorkarounds } from './workarounds.ts';
 
 /** How often to check for clients that are idle, or have stopped reading their responses. */
 const REVIEW_EVERY_MS = 1_000;
@@ -46,12 +46,12 @@ export interface KafkaListenersDeps extends ClientLoginDeps, ClientThrottleDeps 
   readonly threadBudget: ThreadBudget;
   readonly fetchBudget: FetchBudget;
   readonly logger: Logger;
-  readonly workarounds: Workarounds;
+  readonly workarounds: ClientWorkarounds;
   readonly metrics: Metrics;
   readonly sockets: Sockets;
   readonly settings: NodeSettings;
-  readonly topics: Pick<Topics, 'isInformed'>;
-  readonly produces: Produces;
+  readonly topics: Pick<TopicMetadataService, 'isInformed'>;
+  readonly produces: ProduceRequestHandler;
   readonly apis: ReadonlyMap<number, KafkaApi>;
   /** The variants of `apis` for `kafka.proxy` listeners, which forward to other brokers. */
   readonly proxied: ReadonlyMap<number, KafkaApi>;
@@ -62,15 +62,15 @@ export class KafkaListeners {
   readonly #config: NodeConfig;
   readonly #deps: KafkaListenersDeps;
   readonly #listeners: Listener[] = [];
-  readonly #connections = new Set<Connection>();
-  readonly #arrivals = new Arrivals();
-  readonly #metrics: DoorMetrics;
+  readonly #connections = new Set<KafkaConnection>();
+  readonly #arrivals = new ReceiveMemory();
+  readonly #metrics: KafkaApiMetrics;
   #review: TimerHandle | undefined;
 
   constructor(config: NodeConfig, deps: KafkaListenersDeps) {
     this.#config = config;
     this.#deps = deps;
-    this.#metrics = new DoorMetrics(deps.metrics, () => this.#connections.size);
+    this.#metrics = new KafkaApiMetrics(deps.metrics, () => this.#connections.size);
   }
 
   async open(): Promise<void> {
@@ -81,11 +81,11 @@ export class KafkaListeners {
       const options = {
         listener: kafkaListenerName(name),
         onlyBroker,
-        security: securityOf(this.#config, name),
+        security: listenerSecurityOf(this.#config, name),
         lifetimeMs: this.#config['connections.max.reauth.ms'],
       };
       const listener = await sockets.listen(address, (socket) => {
-        const connection: Connection = new Connection(socket, options, {
+        const connection: KafkaConnection = new KafkaConnection(socket, options, {
           ...this.#deps,
           metrics: this.#metrics,
           apis,
@@ -118,7 +118,7 @@ export class KafkaListeners {
    * closes it at the deadline. Many Kafka responses have no way to say "not ready", so an earlier
    * answer would have empty lists that clients take for the truth.
    */
-  #admit(connection: Connection, socket: Socket, deadlineMs: number): void {
+  #admit(connection: KafkaConnection, socket: Socket, deadlineMs: number): void {
     const { topics, clock, timers } = this.#deps;
     if (!this.#connections.has(connection)) return;
     if (topics.isInformed) socket.resume();
@@ -136,7 +136,7 @@ export class KafkaListeners {
   #onlyBroker(name: string): Endpoint | undefined {
     const told = this.#config['kafka.proxy'].find(({ listener }) => listener === name);
     const at = told && parseHostPort(told.address);
-    return at && { nodeId: ONLY_BROKER_ID, ...at, rack: null, isFenced: false };
+    return at && { nodeId: PROXY_BROKER_ID, ...at, rack: null, isFenced: false };
   }
 
   #reviewLater(): void {
@@ -144,7 +144,7 @@ export class KafkaListeners {
       const nowMs = this.#deps.clock.monotonicMs();
       const idleMs = this.#deps.settings.current['connections.max.idle.ms'];
       for (const { client, openedMs, usedMs, blockedMs = nowMs } of this.#connections) {
-        if (client.login?.isStranger === true && nowMs - openedMs > LOGIN_TIMEOUT_MS)
+        if (client.login?.isUnauthenticated === true && nowMs - openedMs > LOGIN_TIMEOUT_MS)
           client.close();
         if (nowMs - usedMs > idleMs || nowMs - blockedMs > BLOCKED_MAX_MS) client.close();
       }

@@ -5,8 +5,8 @@
 import { errorCodeOf } from '@relevo/base/errors';
 import { HeartbeatApi, JoinGroupApi, SyncGroupApi } from '@relevo/kafka-protocol/gen/apis';
 import type { KafkaApi } from './api.ts';
-import { errorNumber } from './error-numbers.ts';
-import { retriedCode } from './retried-codes.ts';
+import { kafkaErrorCode } from './error-numbers.ts';
+import { toRetriableCode } from './retried-codes.ts';
 
 const OF_MEMBERS: ReadonlySet<number> = new Set([
   JoinGroupApi.key,
@@ -14,8 +14,8 @@ const OF_MEMBERS: ReadonlySet<number> = new Set([
   HeartbeatApi.key,
 ]);
 
-/** Apply this after `closingAtWrongBroker`, which would take such an answer for a sign of a wrong address. */
-export const withMemberCodes = (
+/** Apply this after `disconnectIfWrongBroker`, which would take such an answer for a sign of a wrong address. */
+export const withMemberErrorCodes = (
   apis: ReadonlyMap<number, KafkaApi>,
 ): ReadonlyMap<number, KafkaApi> =>
   new Map([...apis].map(([key, api]) => [key, OF_MEMBERS.has(key) ? retried(api) : api]));
@@ -27,7 +27,7 @@ const retried = (api: KafkaApi): KafkaApi => ({
       // The cast is safe: each response of these APIs has one error code.
       const answer = response as { readonly errorCode: number } | undefined;
       if (answer === undefined || answer.errorCode === 0) return respond(answer, onSent);
-      const code = retriedCode('classicMember', errorCodeOf(answer.errorCode));
-      respond({ ...answer, errorCode: errorNumber(code) }, onSent);
+      const code = toRetriableCode('classicMember', errorCodeOf(answer.errorCode));
+      respond({ ...answer, errorCode: kafkaErrorCode(code) }, onSent);
     }),
 });

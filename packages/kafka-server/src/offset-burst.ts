@@ -7,7 +7,7 @@
  * requests wait half a minute for the scans, and their partitions are not read until then.
  */
 import type { TimerHandle, Timers } from '@relevo/base/ports';
-import type { Workarounds } from './workarounds.ts';
+import type { ClientWorkarounds } from './workarounds.ts';
 
 /**
  * A request belongs to a burst only if it queues behind this many others. A client that waits for
@@ -21,20 +21,20 @@ const PAUSE_MS = 500;
 /** A burst has ended if no request has joined it for this long. */
 const BURST_GAP_MS = 5_000;
 
-export interface OffsetBurstDeps {
+export interface ListOffsetsBurstDeps {
   readonly timers: Timers;
-  readonly workarounds: Workarounds;
+  readonly workarounds: ClientWorkarounds;
 }
 
 /** The current burst of one connection. */
-export class OffsetBurst {
-  readonly #deps: OffsetBurstDeps;
+export class ListOffsetsBurst {
+  readonly #deps: ListOffsetsBurstDeps;
   readonly #onResume: () => void;
   #requests = 0;
   #lastMs = -Infinity;
   #pause: TimerHandle | undefined;
 
-  constructor(deps: OffsetBurstDeps, onResume: () => void) {
+  constructor(deps: ListOffsetsBurstDeps, onResume: () => void) {
     this.#deps = deps;
     this.#onResume = onResume;
   }

@@ -2,7 +2,7 @@
  * Recognizes TLS, gRPC or HTTP by a connection's first bytes, and returns an error message. A Kafka
  * client's first bytes match none of them: they are the size of a small request.
  */
-export function otherProtocol(first: Uint8Array): string | undefined {
+export function wrongProtocolMessage(first: Uint8Array): string | undefined {
   if (first[0] === 0x16 && first[1] === 3) {
     return 'the client speaks TLS, which this listener does not: set security.protocol=PLAINTEXT for it';
   }
@@ -16,11 +16,11 @@ export function otherProtocol(first: Uint8Array): string | undefined {
 const PRODUCE = 0;
 
 /** Why an API is not served, and what to do. */
-export const unsupportedApi = (apiKey: number): string =>
+export const unsupportedApiMessage = (apiKey: number): string =>
   `API ${apiKey} is not supported (ApiVersions lists what is)`;
 
 /** Why a version of an API is not served, and what to do. */
-export const unsupportedVersion = (apiKey: number, version: number): string =>
+export const unsupportedVersionMessage = (apiKey: number, version: number): string =>
   apiKey === PRODUCE
     ? `the client uses a record format from before Kafka 0.11 (version ${version} of Produce), which is not supported: use a newer one`
     : `version ${version} of API ${apiKey} is not supported (ApiVersions lists what is)`;

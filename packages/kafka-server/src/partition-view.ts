@@ -2,8 +2,8 @@
 import { NO_BROKER } from '@relevo/base/ids';
 import type { TopicPartition } from '@relevo/services/core/topics';
 import type { Endpoint, KafkaClient } from './api.ts';
-import type { Endpoints } from './endpoints.ts';
-import { errorNumber } from './error-numbers.ts';
+import type { BrokerEndpoints } from './endpoints.ts';
+import { kafkaErrorCode } from './error-numbers.ts';
 
 export interface PartitionView {
   readonly errorCode: number;
@@ -23,7 +23,7 @@ function seenAsOne(
 ): PartitionView {
   const isLed = leader !== NO_BROKER;
   return {
-    errorCode: isLed ? 0 : errorNumber('LEADER_NOT_AVAILABLE'),
+    errorCode: isLed ? 0 : kafkaErrorCode('LEADER_NOT_AVAILABLE'),
     partitionIndex,
     leaderId: isLed ? nodeId : -1,
     leaderEpoch,
@@ -38,7 +38,7 @@ function seenAsOne(
  * because the brokers that the client can reach are looked up once.
  */
 export function partitionViews(
-  endpoints: Endpoints,
+  endpoints: BrokerEndpoints,
   client: KafkaClient,
 ): (partition: TopicPartition, partitionIndex: number) => PartitionView {
   const { onlyBroker } = client;
@@ -48,7 +48,7 @@ export function partitionViews(
   return ({ leader, leaderEpoch, replicas, isr, offline }, partitionIndex) => {
     const isLed = leader !== NO_BROKER && reachable.has(leader);
     return {
-      errorCode: isLed ? 0 : errorNumber('LEADER_NOT_AVAILABLE'),
+      errorCode: isLed ? 0 : kafkaErrorCode('LEADER_NOT_AVAILABLE'),
       partitionIndex,
       leaderId: isLed ? leader : -1,
       leaderEpoch,

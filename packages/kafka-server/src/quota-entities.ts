@@ -15,7 +15,7 @@ export const ENTITY_FIELDS: ReadonlyMap<string, keyof Entity> = new Map([
   ['ip', 'ip'],
 ]);
 
-export const partsOf = (entity: Entity): EntityData[] =>
+export const quotaEntityParts = (entity: Entity): EntityData[] =>
   [...ENTITY_FIELDS].flatMap(([entityType, field]) =>
     entity[field] === undefined ? [] : [{ entityType, entityName: entity[field] || null }],
   );
@@ -24,13 +24,13 @@ export const partsOf = (entity: Entity): EntityData[] =>
  * Returns a quota entity's parts (user, client id, IP address) as Kafka echoes them in a response:
  * in Kafka's order and, if a type is repeated, with only its last value.
  */
-export function answeredParts(parts: readonly EntityData[]): EntityData[] {
+export function echoedEntityParts(parts: readonly EntityData[]): EntityData[] {
   const byType = new Map(parts.map((part) => [part.entityType, part]));
   const types = new Set([...ENTITY_FIELDS.keys(), ...byType.keys()]);
   return [...types].flatMap((type) => byType.get(type) ?? []);
 }
 
-export function entityOf(parts: readonly EntityData[]): Entity {
+export function parseQuotaEntity(parts: readonly EntityData[]): Entity {
   if (
     parts.some(({ entityType, entityName }) => !ENTITY_FIELDS.has(entityType) || entityName === '')
   ) {

@@ -5,9 +5,9 @@
  */
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { isFrozenRefusal } from '@relevo/controller/topics/topic-state';
+import { isFrozenTopicError } from '@relevo/controller/topics/topic-state';
 import type { Refusal } from '@relevo/services/core/topics';
-import { errorNumber } from './error-numbers.ts';
+import { kafkaErrorCode } from './error-numbers.ts';
 
 type RequestKind =
   | 'produce'
@@ -54,12 +54,12 @@ const EXPECTED: Readonly<Record<RequestKind, readonly [ErrorCode, ...ErrorCode[]
 };
 
 /** Replaces a retriable code that clients would not retry for this kind of request. */
-export function retriedCode(kind: RequestKind, code: ErrorCode): ErrorCode {
+export function toRetriableCode(kind: RequestKind, code: ErrorCode): ErrorCode {
   if (!ERRORS[code].retriable) return code;
-  const known = errorCodeOf(errorNumber(code));
+  const known = errorCodeOf(kafkaErrorCode(code));
   return EXPECTED[kind].includes(known) ? known : EXPECTED[kind][0];
 }
 
-/** Like `retriedCode`, but also makes clients retry on a frozen (read-only) topic, which may become writable again. */
-export const retriedCodeOf = (kind: RequestKind, refusal: Refusal): ErrorCode =>
-  isFrozenRefusal(refusal) ? EXPECTED[kind][0] : retriedCode(kind, refusal.code);
+/** Like `toRetriableCode`, but also makes clients retry on a frozen (read-only) topic, which may become writable again. */
+export const retriableCodeOfError = (kind: RequestKind, refusal: Refusal): ErrorCode =>
+  isFrozenTopicError(refusal) ? EXPECTED[kind][0] : toRetriableCode(kind, refusal.code);

@@ -4,10 +4,10 @@
  */
 import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
 import { checkCount } from '@relevo/services/core/request-limits';
-import { CHANGES_MAX } from '@relevo/services/security/security-admin';
-import type { Part, SecurityAdmin } from '@relevo/services/security/security-admin';
+import { SECURITY_CHANGES_MAX } from '@relevo/services/security/security-admin';
+import type { SecuritySection, SecurityAdmin } from '@relevo/services/security/security-admin';
 import type { ApiDeps } from './api-deps.ts';
-import { api } from './api.ts';
+import { defineApi } from './api.ts';
 import type { KafkaApi } from './api.ts';
 import { wireErrorOf } from './error-numbers.ts';
 
@@ -21,7 +21,7 @@ interface Outcome<Entry> {
 }
 
 export interface SecurityChanges<Request, Response, Entry> extends ApiMessages<Request, Response> {
-  readonly part: Part;
+  readonly part: SecuritySection;
   readonly entriesOf: (request: Request) => readonly Entry[];
   /** Converts one entry of the request, such as an ACL, to metadata records. If it throws, only that entry fails. */
   readonly recordsOf: (
@@ -45,13 +45,13 @@ export const securityChanges = <Request, Response, Entry>(
     ...messages
   }: SecurityChanges<Request, Response, Entry>,
 ): KafkaApi =>
-  api<Request, Response>(deps, {
+  defineApi<Request, Response>(deps, {
     ...messages,
     handle: async (request, { caller }) => {
       const entries = entriesOf(request);
       const outcomes: Outcome<Entry>[] = [];
       const decide: Decide = (state) => {
-        checkCount('entries', entries.length, CHANGES_MAX);
+        checkCount('entries', entries.length, SECURITY_CHANGES_MAX);
         let count = 0;
         for (const entry of entries) {
           try {
@@ -61,7 +61,7 @@ export const securityChanges = <Request, Response, Entry>(
           } catch (error) {
             outcomes.push({ entry, records: [], ...wireErrorOf(error, deps.logger) });
           }
-          checkCount('changes', count, CHANGES_MAX);
+          checkCount('changes', count, SECURITY_CHANGES_MAX);
         }
         return outcomes.flatMap(({ records }) => records);
       };

@@ -16,8 +16,8 @@ import type {
   ProduceResponse,
 } from '@relevo/kafka-protocol/gen/produce-response';
 import type { KafkaApi, KafkaClient } from './api.ts';
-import { errorNumber } from './error-numbers.ts';
-import type { Workarounds } from './workarounds.ts';
+import { kafkaErrorCode } from './error-numbers.ts';
+import type { ClientWorkarounds } from './workarounds.ts';
 
 /** How long after a refused batch the producer's later batches, which were already in flight, may still arrive. */
 const IN_FLIGHT_MS = 10_000;
@@ -26,7 +26,7 @@ const IN_FLIGHT_MS = 10_000;
 export function retryingSequenceGaps(
   apis: ReadonlyMap<number, KafkaApi>,
   clock: Clock,
-  workarounds: Workarounds,
+  workarounds: ClientWorkarounds,
 ): ReadonlyMap<number, KafkaApi> {
   const refusedMs = new WeakMap<KafkaClient, number>();
   const answer = (one: PartitionProduceResponse, client: KafkaClient): PartitionProduceResponse => {
@@ -36,7 +36,7 @@ export function retryingSequenceGaps(
     const followsRefusal = nowMs - (refusedMs.get(client) ?? -Infinity) < IN_FLIGHT_MS;
     if (code !== 'OUT_OF_ORDER_SEQUENCE_NUMBER' || !followsRefusal) return one;
     workarounds.count('sequence_gap');
-    return { ...one, errorCode: errorNumber('NOT_ENOUGH_REPLICAS') };
+    return { ...one, errorCode: kafkaErrorCode('NOT_ENOUGH_REPLICAS') };
   };
   const wrap = (api: KafkaApi): KafkaApi => ({
     ...api,

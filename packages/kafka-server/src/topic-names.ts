@@ -5,9 +5,9 @@ import { isTopicName } from '@relevo/base/topic-name';
 /**
  * Drops invalid topic names from a subscription. As in Kafka, the member reads its other topics.
  */
-export const possibleTopics = (names: readonly string[] | null): readonly string[] | undefined =>
+export const validTopicNames = (names: readonly string[] | null): readonly string[] | undefined =>
   names?.filter(isTopicName);
 
 /** Adapts an error code for a request that identified the topic by name instead of by id. */
-export const codeForName = (code: ErrorCode): ErrorCode =>
+export const errorCodeForTopicName = (code: ErrorCode): ErrorCode =>
   code === 'UNKNOWN_TOPIC_ID' ? 'UNKNOWN_TOPIC_OR_PARTITION' : code;

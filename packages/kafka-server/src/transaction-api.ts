@@ -5,12 +5,12 @@
 import { errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { TransactionServices } from '@relevo/transactions/services/create-transaction-services';
-import type { Reach } from '@relevo/transactions/services/transactions';
+import type { ForwardingMode } from '@relevo/transactions/services/transactions';
 import type { KafkaCall } from './api.ts';
 import type { EntriesDeps } from './entries.ts';
-import { errorNumber } from './error-numbers.ts';
+import { kafkaErrorCode } from './error-numbers.ts';
 import type { WireError } from './error-numbers.ts';
-import { retriedCode } from './retried-codes.ts';
+import { toRetriableCode } from './retried-codes.ts';
 
 export type TransactionApiDeps = EntriesDeps & TransactionServices;
 
@@ -18,16 +18,20 @@ export type TransactionApiDeps = EntriesDeps & TransactionServices;
  * Says where a transaction request may be served: only on this broker (`here`), or by forwarding it
  * to the coordinator (`any`). Only requests that come through `kafka.proxy` are forwarded.
  */
-export const reachOf = ({ client }: KafkaCall): Reach =>
+export const forwardingModeOf = ({ client }: KafkaCall): ForwardingMode =>
   client.onlyBroker === undefined ? 'here' : 'any';
 
 /** The first versions of an API with PRODUCER_FENCED (KIP-588) and with TRANSACTION_ABORTABLE (KIP-890). */
-export interface KnownFrom {
+export interface ErrorCodeMinVersions {
   readonly fenced: number;
   readonly abortable: number;
 }
 
-export function codeForVersion(code: ErrorCode, version: number, from: KnownFrom): ErrorCode {
+export function errorCodeForVersion(
+  code: ErrorCode,
+  version: number,
+  from: ErrorCodeMinVersions,
+): ErrorCode {
   if (code === 'PRODUCER_FENCED' && version < from.fenced) return 'INVALID_PRODUCER_EPOCH';
   return code === 'TRANSACTION_ABORTABLE' && version < from.abortable ? 'INVALID_TXN_STATE' : code;
 }
@@ -39,8 +43,8 @@ export function codeForVersion(code: ErrorCode, version: number, from: KnownFrom
 export function coordinatorError(
   { errorCode }: WireError,
   version = 0,
-  from: KnownFrom = { fenced: 0, abortable: 0 },
+  from: ErrorCodeMinVersions = { fenced: 0, abortable: 0 },
 ): number {
-  const code = retriedCode('transaction', errorCodeOf(errorCode));
-  return errorNumber(codeForVersion(code, version, from));
+  const code = toRetriableCode('transaction', errorCodeOf(errorCode));
+  return kafkaErrorCode(errorCodeForVersion(code, version, from));
 }

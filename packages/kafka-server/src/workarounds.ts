@@ -11,9 +11,9 @@ import type { JoinGroupRequest } from '@relevo/kafka-protocol/gen/join-group-req
 import type { OffsetCommitRequest } from '@relevo/kafka-protocol/gen/offset-commit-request';
 import { MalformedMessage } from '@relevo/kafka-protocol/versioned';
 import { NO_TIMESTAMP, maxTimestampAt } from '@relevo/record/batch-header';
-import type { SkippedEmpty } from '@relevo/services/core/fetches';
+import type { EmptyBatchPolicy } from '@relevo/services/core/fetches';
 import type { KafkaCall } from './api.ts';
-import { errorNumber } from './error-numbers.ts';
+import { kafkaErrorCode } from './error-numbers.ts';
 
 export const WORKAROUNDS = {
   /** If the group coordinator has died, `send_offsets_to_transaction` hangs until some broker disconnects. */
@@ -72,7 +72,7 @@ export const WORKAROUNDS = {
 } as const;
 
 /** The lowest version of Produce in ApiVersions. Requests before version 3 are still refused. */
-export const PRODUCE_ANNOUNCED_FROM = 0;
+export const PRODUCE_MIN_ADVERTISED_VERSION = 0;
 /**
  * Matches the software name and version of librdkafka and its bindings. Karafka mentions the
  * library only in its version.
@@ -91,7 +91,7 @@ const SILENCE_MS = 2_000;
 /** How long librdkafka keeps an unused coordinator in its cache. */
 const COORDINATOR_CACHE_MS = 15 * 60_000;
 
-export class Workarounds {
+export class ClientWorkarounds {
   readonly #clock: Clock;
   readonly #counters = new Map<string, Counter>();
   /** For each recently authenticated client id, whether it logged in as the admin or as an ordinary user. */
@@ -154,11 +154,11 @@ export class Workarounds {
 
   /** Replaces the errors for a missing coordinator with one that the client retries. */
   offsetFetchError(code: number, { client }: KafkaCall): number {
-    const isUnavailable = code === errorNumber('COORDINATOR_NOT_AVAILABLE');
-    if (!isUnavailable && code !== errorNumber('NOT_COORDINATOR')) return code;
-    if (client.isLibrdkafka === true) return errorNumber('COORDINATOR_LOAD_IN_PROGRESS');
+    const isUnavailable = code === kafkaErrorCode('COORDINATOR_NOT_AVAILABLE');
+    if (!isUnavailable && code !== kafkaErrorCode('NOT_COORDINATOR')) return code;
+    if (client.isLibrdkafka === true) return kafkaErrorCode('COORDINATOR_LOAD_IN_PROGRESS');
     if (isUnavailable) this.count('offset_fetch_error');
-    return errorNumber('NOT_COORDINATOR');
+    return kafkaErrorCode('NOT_COORDINATOR');
   }
 
   /**
@@ -166,7 +166,7 @@ export class Workarounds {
    * the consumer's offset advances. Up to Fetch v10 all are omitted, because kafka-go uses those
    * versions and fails on empty batches.
    */
-  skippedEmpty({ version }: KafkaCall): SkippedEmpty {
+  skippedEmpty({ version }: KafkaCall): EmptyBatchPolicy {
     return { keepsLast: version > 10, onSkipped: () => this.count('empty_batches') };
   }
 

@@ -10,8 +10,8 @@ import { FetchApi, ProduceApi } from '@relevo/kafka-protocol/gen/apis';
 import type { FetchResponse } from '@relevo/kafka-protocol/gen/fetch-response';
 import type { ProduceResponse } from '@relevo/kafka-protocol/gen/produce-response';
 import type { KafkaApi, KafkaClient } from './api.ts';
-import { eachError } from './door-metrics.ts';
-import { errorNumber } from './error-numbers.ts';
+import { forEachErrorCode } from './door-metrics.ts';
+import { kafkaErrorCode } from './error-numbers.ts';
 
 /** A connection is closed after this many "wrong broker" responses in a row, over at least `REDIRECTED_MS_MAX`. */
 const REDIRECTS_MAX = 4;
@@ -19,7 +19,7 @@ const REDIRECTED_MS_MAX = 2_000;
 /** After a pause of this length between requests, the count of "wrong broker" responses starts again. */
 const RETRY_GAP_MS_MAX = 15_000;
 const REDIRECTING = new Set(
-  (['NOT_LEADER_OR_FOLLOWER', 'NOT_COORDINATOR'] as const).map(errorNumber),
+  (['NOT_LEADER_OR_FOLLOWER', 'NOT_COORDINATOR'] as const).map(kafkaErrorCode),
 );
 const REASON =
   'it keeps sending requests that are meant for another broker; if this repeats, check that each advertised address leads to its own broker';
@@ -38,7 +38,7 @@ interface Requests {
     | undefined;
 }
 
-export const closingAtWrongBroker = (
+export const disconnectIfWrongBroker = (
   apis: ReadonlyMap<number, KafkaApi>,
   deps: WrongBrokerDeps,
 ): ReadonlyMap<number, KafkaApi> =>
@@ -98,6 +98,6 @@ function isRedirect(key: number, response: unknown, brokerId: number): boolean {
     );
   }
   let isFound = false;
-  eachError(key, response, (error) => (isFound ||= REDIRECTING.has(error)));
+  forEachErrorCode(key, response, (error) => (isFound ||= REDIRECTING.has(error)));
   return isFound;
 }

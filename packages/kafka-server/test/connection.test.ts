@@ -17,14 +17,14 @@ import {
   heartbeatResponse,
 } from '@relevo/kafka-protocol/gen/heartbeat-response';
 import type { HeartbeatResponse } from '@relevo/kafka-protocol/gen/heartbeat-response';
-import { Access } from '@relevo/services/core/access';
+import { AccessControl } from '@relevo/services/core/access';
 import { createFetchBudget } from '@relevo/services/core/fetch-budget';
-import { Produces } from '@relevo/services/core/produces';
+import { ProduceRequestHandler } from '@relevo/services/core/produces';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
-import { MESSAGE_BYTES_MAX, apiWithCallback } from '#compiled/api';
+import { MESSAGE_BYTES_MAX, defineApiWithCallback } from '#compiled/api';
 import type { KafkaApi, Respond } from '#compiled/api';
-import { ARRIVING_BYTES_MAX, Arrivals } from '#compiled/arrivals';
-import { Connection } from '#compiled/connection';
+import { RECEIVE_MEMORY_BYTES_MAX, ReceiveMemory } from '#compiled/arrivals';
+import { KafkaConnection } from '#compiled/connection';
 import { expect, test } from 'vitest';
 import { PLAINTEXT, withoutSecurity } from './without-security.ts';
 
@@ -65,7 +65,7 @@ class HandSocket implements Socket {
 /** A broker whose only API answers when the test says so. */
 class Door {
   nowMs = 0;
-  readonly arrivals = new Arrivals();
+  readonly arrivals = new ReceiveMemory();
   readonly fetchBudget = createFetchBudget(12 * MIB, {
     clock: { monotonicMs: () => this.nowMs, wallMs: () => this.nowMs },
     timers: { soon: () => undefined, after: () => ({ cancel: () => undefined }) },
@@ -74,22 +74,28 @@ class Door {
   readonly running: Respond<HeartbeatResponse>[] = [];
   readonly warnings: string[] = [];
   readonly #api: KafkaApi;
-  readonly #produces: Produces;
+  readonly #produces: ProduceRequestHandler;
 
   /** `isPipelined`: it is for producers, whose batches count as `BATCH_BYTES`. */
   constructor({ isPipelined = false, inFlightBytesMax = 1000 * MIB } = {}) {
     const clock = { monotonicMs: () => this.nowMs, wallMs: () => this.nowMs };
     const partitions = { append: () => undefined };
     const metrics = new SimulatedMetrics();
-    const open = { access: new Access(), topics: { refusal: () => undefined } };
-    this.#produces = new Produces({ ...open, clock, metrics, partitions, inFlightBytesMax });
-    this.#api = apiWithCallback({
+    const open = { access: new AccessControl(), topics: { refusal: () => undefined } };
+    this.#produces = new ProduceRequestHandler({
+      ...open,
+      clock,
+      metrics,
+      partitions,
+      inFlightBytesMax,
+    });
+    this.#api = defineApiWithCallback({
       key: 12,
       request: HeartbeatRequestCodec,
       response: HeartbeatResponseCodec,
       isPipelined,
       serve: (_, __, respond) => {
-        const answered = this.#produces.passOn(BATCH_BYTES);
+        const answered = this.#produces.countForwarded(BATCH_BYTES);
         this.running.push((response) => {
           respond(response);
           answered();
@@ -100,16 +106,16 @@ class Door {
 
   connect(api: KafkaApi = this.#api): {
     readonly socket: HandSocket;
-    readonly connection: Connection;
+    readonly connection: KafkaConnection;
   } {
     const socket = new HandSocket();
     const silent = (): void => undefined;
     const warn = (_: string, facts: unknown) => void this.warnings.push(JSON.stringify(facts));
     const logger = { ...SILENT_LOGGER, warn, child: () => logger };
-    const connection = new Connection(socket, PLAINTEXT, {
+    const connection = new KafkaConnection(socket, PLAINTEXT, {
       clock: { monotonicMs: () => this.nowMs, wallMs: () => this.nowMs },
       timers: { soon: silent, after: () => ({ cancel: silent }) },
-      memory: { take: (length) => new Uint8Array(length), give: silent },
+      memory: { acquire: (length) => new Uint8Array(length), release: silent },
       logger,
       arrivals: this.arrivals,
       fetchBudget: this.fetchBudget,
@@ -162,7 +168,7 @@ test('a client that announces a large request and sends nothing disturbs nobody'
   const silent = Array.from({ length: 100 }, () => door.connect().connection);
   for (const connection of silent) connection.onBytes(Uint8Array.of(6, 0x40, 0, 0, 0));
   const { connection } = door.connect();
-  const large = frameOf(0.75 * ARRIVING_BYTES_MAX);
+  const large = frameOf(0.75 * RECEIVE_MEMORY_BYTES_MAX);
   connection.onBytes(large.subarray(0, 1000));
   connection.onBytes(large.subarray(1000));
   expect(door.running).toHaveLength(1);
@@ -170,7 +176,7 @@ test('a client that announces a large request and sends nothing disturbs nobody'
 
 test('large requests that arrive at the same time are completed one after the other', () => {
   const door = new Door({ isPipelined: true });
-  const large = frameOf(0.75 * ARRIVING_BYTES_MAX);
+  const large = frameOf(0.75 * RECEIVE_MEMORY_BYTES_MAX);
   const half = large.length - 1000;
   const clients = [door.connect(), door.connect(), door.connect()];
   for (const { connection } of clients) connection.onBytes(large.subarray(0, half));
@@ -220,7 +226,9 @@ test('a small batch of a new producer waits, too', () => {
 test('nobody waits for memory that a producer has while it is held', () => {
   const door = new Door({ isPipelined: true });
   const held = door.connect().connection;
-  held.onBytes(frameOf(ARRIVING_BYTES_MAX + 2 * MIB).subarray(0, ARRIVING_BYTES_MAX + MIB));
+  held.onBytes(
+    frameOf(RECEIVE_MEMORY_BYTES_MAX + 2 * MIB).subarray(0, RECEIVE_MEMORY_BYTES_MAX + MIB),
+  );
   const { connection, socket } = door.connect();
   const request = frameOf(MIB);
   connection.onBytes(request.subarray(0, 1000));
@@ -282,7 +290,7 @@ test.each([
   const groups = Array.from({ length: count }, () => describedGroup({ members }));
   const door = new Door();
   const { socket, connection } = door.connect(
-    apiWithCallback({
+    defineApiWithCallback({
       key: 12,
       request: HeartbeatRequestCodec,
       response: DescribeGroupsResponseCodec,

@@ -27,11 +27,11 @@ import { ProduceResponseCodec, produceResponse } from '@relevo/kafka-protocol/ge
 import { createFetchBudget } from '@relevo/services/core/fetch-budget';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { World } from '@relevo/simulation/world';
-import { apiWithCallback } from '#compiled/api';
+import { defineApiWithCallback } from '#compiled/api';
 import type { KafkaApi, KafkaCall, Respond } from '#compiled/api';
 import { apiVersions } from '#compiled/apis/18-api-versions';
-import { Arrivals } from '#compiled/arrivals';
-import { Connection } from '#compiled/connection';
+import { ReceiveMemory } from '#compiled/arrivals';
+import { KafkaConnection } from '#compiled/connection';
 import { PLAINTEXT, withoutSecurity } from './without-security.ts';
 
 export const PRODUCE = 0;
@@ -60,12 +60,12 @@ export interface Response {
 
 export class DoorWorld {
   readonly world: World;
-  readonly connections: Connection[] = [];
+  readonly connections: KafkaConnection[] = [];
   /** Requests in the order in which they started. */
   readonly served: Served[] = [];
   readonly logged: string[] = [];
   ended = 0;
-  readonly #arrivals = new Arrivals();
+  readonly #arrivals = new ReceiveMemory();
   #client: Ports | undefined;
 
   constructor(seed: string) {
@@ -84,7 +84,7 @@ export class DoorWorld {
     return this.served.map(({ name }) => name);
   }
 
-  get connection(): Connection {
+  get connection(): KafkaConnection {
     const [connection] = this.connections;
     if (connection === undefined) throw new Error('no connection was accepted');
     return connection;
@@ -123,7 +123,7 @@ export class DoorWorld {
     const apis: ReadonlyMap<number, KafkaApi> = new Map(
       [
         this.#produce(),
-        apiWithCallback({
+        defineApiWithCallback({
           ...ListOffsetsApi,
           serve: (_, __, respond) => timers.soon(() => respond(listOffsetsResponse())),
         }),
@@ -142,7 +142,7 @@ export class DoorWorld {
       metrics: new SimulatedMetrics(),
     });
     await sockets.listen(ADDRESS, (socket) => {
-      const connection = new Connection(socket, PLAINTEXT, {
+      const connection = new KafkaConnection(socket, PLAINTEXT, {
         ...withoutSecurity(),
         clock,
         timers,
@@ -161,7 +161,7 @@ export class DoorWorld {
   }
 
   #produce(): KafkaApi {
-    return apiWithCallback({
+    return defineApiWithCallback({
       key: PRODUCE,
       request: ProduceRequestCodec,
       response: ProduceResponseCodec,
@@ -174,7 +174,7 @@ export class DoorWorld {
 
   /** A group id `throws` makes it fail. */
   #heartbeat(): KafkaApi {
-    return apiWithCallback({
+    return defineApiWithCallback({
       key: HEARTBEAT,
       request: HeartbeatRequestCodec,
       response: HeartbeatResponseCodec,

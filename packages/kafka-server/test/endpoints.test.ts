@@ -6,7 +6,7 @@ import { usesDialedHost, registeredKafkaAddresses } from '@relevo/node/config/ka
 import { resolveConfig } from '@relevo/node/config/node-config';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { KafkaClient } from '#compiled/api';
-import { Endpoints } from '#compiled/endpoints';
+import { BrokerEndpoints } from '#compiled/endpoints';
 import { expect, test } from 'vitest';
 import { knownTopics } from '../../services/test/known-topics.ts';
 
@@ -39,7 +39,7 @@ function told(
   });
   const image: ClusterImage = { ...EMPTY_IMAGE, brokers: new Map(images) };
   const [first = configOf(1, {})] = configs;
-  const endpoints = new Endpoints({
+  const endpoints = new BrokerEndpoints({
     topics: knownTopics(() => image),
     brokerId: 1 as BrokerId,
     usesDialedHost: usesDialedHost(first),

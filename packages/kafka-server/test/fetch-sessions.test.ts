@@ -3,7 +3,7 @@ import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka-protocol/gen/fetch-request';
 import {
   FetchSessions,
-  KEPT_MS,
+  SESSION_EVICTION_IDLE_MS,
   SESSIONS_MAX,
   SESSION_PARTITIONS_MAX,
 } from '#compiled/fetch-sessions';
@@ -43,7 +43,7 @@ test('a client gets no session while all are in use, and the place of one that i
   const { begin, count } = sessionsAt(clock);
   for (let i = 0; i < SESSIONS_MAX; i++) expect(begin()).toBeGreaterThan(0);
   expect(begin()).toBe(0);
-  clock.nowMs += KEPT_MS;
+  clock.nowMs += SESSION_EVICTION_IDLE_MS;
   expect(begin()).toBeGreaterThan(0);
   expect(count()).toBe(SESSIONS_MAX);
 });
@@ -54,7 +54,7 @@ test('sessions with very many partitions are limited too', () => {
   const size = SESSION_PARTITIONS_MAX / 10;
   for (let i = 0; i < 10; i++) expect(begin(size)).toBeGreaterThan(0);
   expect(begin()).toBe(0);
-  clock.nowMs += KEPT_MS;
+  clock.nowMs += SESSION_EVICTION_IDLE_MS;
   expect(begin(size)).toBeGreaterThan(0);
   expect(count()).toBe(10);
 });
@@ -64,6 +64,6 @@ test('a small heap has room for fewer sessions', () => {
   const { begin } = sessionsAt(clock, 300_000);
   expect(begin(100)).toBeGreaterThan(0);
   expect(begin(100)).toBe(0);
-  clock.nowMs += KEPT_MS;
+  clock.nowMs += SESSION_EVICTION_IDLE_MS;
   expect(begin(100)).toBeGreaterThan(0);
 });

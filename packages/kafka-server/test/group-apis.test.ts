@@ -15,7 +15,7 @@ import { OFFSET_COMMIT } from '#compiled/apis/08-offset-commit';
 import { offsetFetch } from '#compiled/apis/09-offset-fetch';
 import { describeGroups } from '#compiled/apis/15-describe-groups';
 import { listGroups } from '#compiled/apis/16-list-groups';
-import { NOT_ASKED } from '#compiled/authorized-operations';
+import { OPERATIONS_NOT_REQUESTED } from '#compiled/authorized-operations';
 import { deleteGroups } from '#compiled/apis/42-delete-groups';
 import { OFFSET_DELETE } from '#compiled/apis/47-offset-delete';
 import { CONSUMER_GROUP_HEARTBEAT } from '#compiled/apis/68-consumer-group-heartbeat';
@@ -252,7 +252,7 @@ test('tools list, describe and delete groups', async () => {
     {
       errorCode: code('GROUP_ID_NOT_FOUND'),
       groupState: 'Dead',
-      authorizedOperations: NOT_ASKED,
+      authorizedOperations: OPERATIONS_NOT_REQUESTED,
     },
   ]);
   const described = await ask<ConsumerGroupDescribeResponse>(consumerGroupDescribe(world.deps), 1, {

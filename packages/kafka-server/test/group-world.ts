@@ -2,12 +2,12 @@
 import { ApiError } from '@relevo/base/errors';
 import { SILENT_LOGGER } from '@relevo/base/ports';
 import { GroupAdmin } from '@relevo/groups/group-admin';
-import type { ClientCall } from '@relevo/groups/group-rules';
+import type { ClientGroupCall } from '@relevo/groups/group-rules';
 import { GroupService } from '@relevo/groups/group-service';
-import { Access } from '@relevo/services/core/access';
+import { AccessControl } from '@relevo/services/core/access';
 import { kafkaCaller } from '#compiled/api';
 import type { KafkaApi, KafkaCall } from '#compiled/api';
-import { groupApi } from '#compiled/group-api';
+import { defineGroupApi } from '#compiled/group-api';
 import type { GroupApi, GroupApiDeps } from '#compiled/group-api';
 import { Coordinator } from '../../coordination/test/coordinator.ts';
 import { withoutSecurity } from './without-security.ts';
@@ -23,7 +23,7 @@ export class GroupWorld {
     const { coordinator } = this;
     coordinator.topics.set('orders', 6);
     const groups = {
-      callHere: async (kind: ClientCall, request: never) => {
+      callHere: async (kind: ClientGroupCall, request: never) => {
         const { outcome } = coordinator.ask(kind, request);
         if (outcome === undefined) throw new Error(`${kind} got no answer`);
         if ('response' in outcome) return outcome.response;
@@ -31,7 +31,9 @@ export class GroupWorld {
       },
       listHere: async () => coordinator.call('listGroups', undefined),
     };
-    const access = new Access({ allows: (_, ...right) => !this.denied.includes(right.join(' ')) });
+    const access = new AccessControl({
+      allows: (_, ...right) => !this.denied.includes(right.join(' ')),
+    });
     coordinator.mayDescribe = (_, topic) => !this.denied.includes(`describe topic ${topic}`);
     const deps = { access, groups, catalog: coordinator.topics } as never;
     this.deps = {
@@ -44,10 +46,10 @@ export class GroupWorld {
     };
   }
 
-  api<Kind extends ClientCall, Request, Response>(
+  api<Kind extends ClientGroupCall, Request, Response>(
     definition: GroupApi<Kind, Request, Response>,
   ): KafkaApi {
-    return groupApi(this.deps, definition);
+    return defineGroupApi(this.deps, definition);
   }
 }
 

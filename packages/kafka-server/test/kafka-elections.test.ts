@@ -2,7 +2,7 @@ import { ApiError } from '@relevo/base/errors';
 import { SILENT_LOGGER } from '@relevo/base/ports';
 import type { ElectLeadersResponse } from '@relevo/kafka-protocol/gen/elect-leaders-response';
 import { electLeaders } from '#compiled/apis/43-elect-leaders';
-import { errorNumber } from '#compiled/error-numbers';
+import { kafkaErrorCode } from '#compiled/error-numbers';
 import { expect, test } from 'vitest';
 import { ask } from './group-world.ts';
 
@@ -28,5 +28,5 @@ test('a refused election has a small response, whatever name and partitions the 
     expect(errorMessage?.length).toBeLessThan(1100);
   }
   const [many] = await elect(20_001);
-  expect(many?.partitionResult[0]?.errorCode).toBe(errorNumber('INVALID_REQUEST'));
+  expect(many?.partitionResult[0]?.errorCode).toBe(kafkaErrorCode('INVALID_REQUEST'));
 });

@@ -3,11 +3,11 @@ import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { SILENT_LOGGER } from '@relevo/base/ports';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
-import { neverLed } from '@relevo/controller/parts/partitions';
+import { newLeaderlessPartition } from '@relevo/controller/parts/partitions';
 import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import type { MetadataResponse } from '@relevo/kafka-protocol/gen/metadata-response';
 import { metadata } from '#compiled/apis/03-metadata';
-import { Endpoints } from '#compiled/endpoints';
+import { BrokerEndpoints } from '#compiled/endpoints';
 import { expect, test } from 'vitest';
 import { knownTopics } from '../../services/test/known-topics.ts';
 import { ask } from './group-world.ts';
@@ -19,7 +19,7 @@ const ORDERS = {
   name: 'orders',
   internal: false,
   config: new Map(),
-  partitions: [neverLed([BROKER]), neverLed([BROKER])],
+  partitions: [newLeaderlessPartition([BROKER]), newLeaderlessPartition([BROKER])],
 };
 const IMAGE: ClusterImage = {
   ...EMPTY_IMAGE,
@@ -29,7 +29,7 @@ const IMAGE: ClusterImage = {
 
 test('a topic that a request repeats is in the response once', async () => {
   const known = { topics: knownTopics(() => IMAGE), brokerId: BROKER };
-  const endpoints = new Endpoints({ ...known, usesDialedHost: () => false });
+  const endpoints = new BrokerEndpoints({ ...known, usesDialedHost: () => false });
   const api = metadata({ ...known, logger: SILENT_LOGGER, endpoints });
   const orders = { name: 'orders', topicId: ZERO_UUID };
   const asked = [orders, { ...orders, name: 'gone' }, orders];
@@ -43,7 +43,7 @@ test('a topic that a request repeats is in the response once', async () => {
 
 test('a large answer is encoded once, until the rights, the version or the metadata differ', async () => {
   const imageOf = (index: number, length: number): ClusterImage => {
-    const partitions = Array.from({ length }, () => neverLed([BROKER]));
+    const partitions = Array.from({ length }, () => newLeaderlessPartition([BROKER]));
     const topics = [
       { ...ORDERS, partitions },
       { ...ORDERS, id: `B${ID.slice(1)}`, name: 'wages', partitions },
@@ -54,7 +54,7 @@ test('a large answer is encoded once, until the rights, the version or the metad
   let hidden = '';
   const access = { allows: (...asked: unknown[]) => asked.at(-1) !== hidden };
   const known = { topics: knownTopics(() => image, access), brokerId: BROKER };
-  const endpoints = new Endpoints({ ...known, usesDialedHost: () => false });
+  const endpoints = new BrokerEndpoints({ ...known, usesDialedHost: () => false });
   const api = metadata({ ...known, logger: SILENT_LOGGER, endpoints });
   const answer = async (version: number) => {
     const call = { caller: { protocol: 'kafka' }, client: {}, version };

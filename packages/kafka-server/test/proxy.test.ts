@@ -4,7 +4,7 @@ import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { SILENT_LOGGER } from '@relevo/base/ports';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
-import { neverLed } from '@relevo/controller/parts/partitions';
+import { newLeaderlessPartition } from '@relevo/controller/parts/partitions';
 import {
   FetchRequestCodec,
   fetchPartition,
@@ -33,23 +33,23 @@ import {
   topicProduceResponse,
 } from '@relevo/kafka-protocol/gen/produce-response';
 import type { ProduceResponse } from '@relevo/kafka-protocol/gen/produce-response';
-import { Access, CLUSTER } from '@relevo/services/core/access';
+import { AccessControl, INTERNAL_CALLER } from '@relevo/services/core/access';
 import { createFetchBudget } from '@relevo/services/core/fetch-budget';
-import { Routing } from '@relevo/services/core/routing';
+import { RequestRouter } from '@relevo/services/core/routing';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
-import { apiWithCallback } from '#compiled/api';
+import { defineApiWithCallback } from '#compiled/api';
 import type { KafkaApi, KafkaCall, KafkaClient } from '#compiled/api';
 import { describeLogDirs } from '#compiled/apis/35-describe-log-dirs';
 import { listGroups } from '#compiled/apis/16-list-groups';
-import { errorNumber } from '#compiled/error-numbers';
-import type { Answer } from '#compiled/proxy/forwarding';
+import { kafkaErrorCode } from '#compiled/error-numbers';
+import type { ForwardedOutcome } from '#compiled/proxy/forwarding';
 import { proxiedApis } from '#compiled/proxy/proxied-apis';
 import { expect, test } from 'vitest';
 
 interface Asked<Request> {
   readonly broker: number;
   readonly request: Request;
-  readonly done: (answer: Answer<unknown>) => void;
+  readonly done: (answer: ForwardedOutcome<unknown>) => void;
   isCancelled: boolean;
 }
 
@@ -88,7 +88,7 @@ class Cluster {
       new Map([
         [
           0,
-          apiWithCallback({
+          defineApiWithCallback({
             key: 0,
             request: ProduceRequestCodec,
             response: ProduceResponseCodec,
@@ -97,7 +97,7 @@ class Cluster {
         ],
         [
           1,
-          apiWithCallback({
+          defineApiWithCallback({
             key: 1,
             request: FetchRequestCodec,
             response: FetchResponseCodec,
@@ -111,8 +111,8 @@ class Cluster {
         clock: { monotonicMs: () => this.nowMs, wallMs: () => this.nowMs },
         logger,
         fetchBudget: this.fetchBudget,
-        routing: new Routing(1 as BrokerId, {
-          access: new Access(),
+        routing: new RequestRouter(1 as BrokerId, {
+          access: new AccessControl(),
           image: () => this.#image(),
           topics: { refusal: () => undefined },
           groups: { locate: () => Promise.reject(new Error('no groups here')) },
@@ -132,7 +132,7 @@ class Cluster {
 
   #image(): ClusterImage {
     const partitions = this.leaders.map((leader) => ({
-      ...neverLed([leader as BrokerId]),
+      ...newLeaderlessPartition([leader as BrokerId]),
       leader: leader as BrokerId,
     }));
     const id = 'A'.repeat(22) as Uuid;
@@ -148,7 +148,7 @@ class Cluster {
     const responses: Response[] = [];
     const call: KafkaCall = {
       client: this.client,
-      caller: CLUSTER,
+      caller: INTERNAL_CALLER,
       version: 12,
       onGone: () => undefined,
     };
@@ -174,7 +174,7 @@ const batches = (partitions: readonly number[], acks = -1): ProduceRequest =>
       }),
     ],
   });
-const written = (...partitions: readonly number[]): Answer<ProduceResponse> => ({
+const written = (...partitions: readonly number[]): ForwardedOutcome<ProduceResponse> => ({
   kind: 'answered',
   release: () => undefined,
   response: produceResponse({
@@ -260,13 +260,13 @@ test('a batch that no broker accepts is refused at once, and the others are writ
   cluster.asked[0]?.done(written(1));
   expect(errorsIn(call)).toEqual([
     [
-      [0, errorNumber('MESSAGE_TOO_LARGE')],
+      [0, kafkaErrorCode('MESSAGE_TOO_LARGE')],
       [1, 0],
     ],
   ]);
   const large = topicData.map((topic) => ({ ...topic, partitionData: partitionsOf.slice(0, 1) }));
   const alone = cluster.call<ProduceResponse>(0, { ...batches([]), topicData: large });
-  expect(errorsIn(alone)).toEqual([[[0, errorNumber('MESSAGE_TOO_LARGE')]]]);
+  expect(errorsIn(alone)).toEqual([[[0, kafkaErrorCode('MESSAGE_TOO_LARGE')]]]);
   expect(cluster.asked).toHaveLength(1);
 });
 
@@ -278,7 +278,7 @@ test.each([
 ])('while all brokers are fenced, a client that lists %s is told to try again', (_, key, asked) => {
   const { responses } = new Cluster().call<{ readonly errorCode: number }>(key, asked);
   expect(responses.map(({ errorCode }) => errorCode)).toEqual([
-    errorNumber('COORDINATOR_NOT_AVAILABLE'),
+    kafkaErrorCode('COORDINATOR_NOT_AVAILABLE'),
   ]);
 });
 
@@ -295,7 +295,11 @@ const wanted = fetchRequest({
     }),
   ],
 });
-const fetched = (partitionIndex: number, bytes: number, errorCode = 0): Answer<FetchResponse> => ({
+const fetched = (
+  partitionIndex: number,
+  bytes: number,
+  errorCode = 0,
+): ForwardedOutcome<FetchResponse> => ({
   kind: 'answered',
   release: () => undefined,
   response: fetchResponse({

@@ -5,7 +5,7 @@ import { JOIN_GROUP } from '#compiled/apis/11-join-group';
 import { LEAVE_GROUP } from '#compiled/apis/13-leave-group';
 import { OFFSET_COMMIT } from '#compiled/apis/08-offset-commit';
 import { SYNC_GROUP } from '#compiled/apis/14-sync-group';
-import { errorNumber } from '#compiled/error-numbers';
+import { kafkaErrorCode } from '#compiled/error-numbers';
 import type { WireError } from '#compiled/error-numbers';
 import type { GroupApi, GroupRequestContext } from '#compiled/group-api';
 import type { Asked, Coordinator } from '../../coordination/test/coordinator.ts';
@@ -58,7 +58,7 @@ export function responseOf(
   const { response: codec, answer, refuse } = apiOf(exchange);
   const { request, version } = exchange;
   const errorOf = (code: ErrorCode): WireError => ({
-    errorCode: errorNumber(code),
+    errorCode: kafkaErrorCode(code),
     errorMessage: '',
   });
   const response =

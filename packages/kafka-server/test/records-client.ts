@@ -35,7 +35,7 @@ import { deleteRecords } from '#compiled/apis/21-delete-records';
 import { initProducerId } from '#compiled/apis/22-init-producer-id';
 import { offsetForLeaderEpoch } from '#compiled/apis/23-offset-for-leader-epoch';
 import { describeProducers } from '#compiled/apis/61-describe-producers';
-import { Endpoints } from '#compiled/endpoints';
+import { BrokerEndpoints } from '#compiled/endpoints';
 import type { Broker, PartitionWorld } from '../../server/test/partitions/partition-world.ts';
 import { withoutSecurity } from './without-security.ts';
 
@@ -178,7 +178,11 @@ export class RecordsClient {
       ...broker,
       transactions: NO_TRANSACTIONS,
       stateBudgets: new StateBudgets(2 ** 32),
-      endpoints: new Endpoints({ ...broker, brokerId: broker.id, usesDialedHost: () => false }),
+      endpoints: new BrokerEndpoints({
+        ...broker,
+        brokerId: broker.id,
+        usesDialedHost: () => false,
+      }),
     };
     const all = [
       ...[produce, fetch, listOffsets, deleteRecords, initProducerId].map((make) => make(parts)),

@@ -243,7 +243,7 @@ test('a broker that cannot finish its start answers nothing, and lets clients go
   ShareWorld.run({}, async (shares) => {
     const { cluster, world } = shares;
     await cluster.process(0).kill({ unsynced: 'keep' });
-    cluster.cut(0, { out: true, into: true }, []);
+    cluster.isolate(0, { out: true, into: true }, []);
     cluster.boot(0);
     await world.sleep(500);
     await expect(shares.connect(0)).rejects.toThrow('the connection has ended');

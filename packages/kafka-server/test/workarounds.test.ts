@@ -1,13 +1,16 @@
 import { readFileSync } from 'node:fs';
-import { errorNumber } from '#compiled/error-numbers';
-import { WORKAROUNDS, Workarounds } from '#compiled/workarounds';
+import { kafkaErrorCode } from '#compiled/error-numbers';
+import { WORKAROUNDS, ClientWorkarounds } from '#compiled/workarounds';
 import { expect, test } from 'vitest';
 import { DoorWorld } from './door-world.ts';
 
 function counting(monotonicMs = () => 0) {
   const used: string[] = [];
   const counter = (_name, _help, { workaround }) => ({ add: () => used.push(workaround) });
-  return { used, workarounds: new Workarounds({ clock: { monotonicMs }, metrics: { counter } }) };
+  return {
+    used,
+    workarounds: new ClientWorkarounds({ clock: { monotonicMs }, metrics: { counter } }),
+  };
 }
 
 test('a silent producer is woken only for 15 minutes after a start or a fencing', () => {
@@ -37,7 +40,7 @@ test.each([
 ] as const)('OffsetFetch: %s (librdkafka: %s) is sent as %s', (code, isLibrdkafka, sent, uses) => {
   const { workarounds, used } = counting();
   const call = { client: { isLibrdkafka } };
-  expect(workarounds.offsetFetchError(errorNumber(code), call)).toBe(errorNumber(sent));
+  expect(workarounds.offsetFetchError(kafkaErrorCode(code), call)).toBe(kafkaErrorCode(sent));
   expect(used).toEqual(uses);
 });
 

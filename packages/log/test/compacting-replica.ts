@@ -90,12 +90,12 @@ export class Replica implements RepairPeer {
 
   /** One attempt for the first damaged segment. */
   async repairFrom(...peers: RepairPeer[]): Promise<RepairOutcome['kind'] | 'intact'> {
-    const [damaged] = this.log.repair.review();
+    const [damaged] = this.log.repair.recheckDamage();
     if (damaged === undefined) return 'intact';
     await this.log.repair.seal();
     await settle(this.log);
     const { kind } = await this.log.repair.run(damaged.from, peers);
-    this.log.repair.review();
+    this.log.repair.recheckDamage();
     return kind;
   }
 

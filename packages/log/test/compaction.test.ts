@@ -7,7 +7,7 @@ import type { Offset } from '@relevo/base/ids';
 import { utf8Decode } from '@relevo/base/bytes';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk } from '@relevo/base/ports';
-import { knownExtent } from '#compiled/recovery/known-extent';
+import { requiredOffsetRange } from '#compiled/recovery/known-extent';
 import type { LogConfig } from '#compiled/files/log-config';
 import type { PartitionLogOptions } from '#compiled/segment/log-types';
 import type { PartitionLog } from '#compiled/partition/partition-log';
@@ -99,7 +99,11 @@ const textsOf = (records: readonly Found[]): string[] =>
 
 const damages = (disk: SimulatedDisk, synced: Offset): number => {
   const unknown = { logStart: undefined, syncedSegment: undefined, truncation: undefined };
-  const known = knownExtent({ ...unknown, recoveryPoint: synced, highWatermark: undefined });
+  const known = requiredOffsetRange({
+    ...unknown,
+    recoveryPoint: synced,
+    highWatermark: undefined,
+  });
   return verifyLog({ directory: DIRECTORY, known }, { disk: disk.port(), crc32c }).damages;
 };
 

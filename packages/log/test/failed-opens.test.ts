@@ -23,7 +23,7 @@ function start(disk: SimulatedDisk) {
     directory,
     open: () => directory.openLog({ ...options, config: config({ segmentBytes: 230 }) }),
     kill: async () => {
-      await directory.writeNotes().catch(() => undefined);
+      await directory.writeFailedLogs().catch(() => undefined);
       await new Promise(setImmediate);
       owner.alive = false;
       disk.releaseLocks(owner);

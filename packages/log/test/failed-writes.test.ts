@@ -122,10 +122,10 @@ describe('a log with a failed sync', () => {
     const log = broker.open();
     expect([...(await readValues(log)).values()]).toEqual(['a', 'b', 'c', 'd', 'e', 'f']);
     // The cluster metadata may still say that it is offline, but the reason is known here.
-    expect(broker.directory.isNoted('orders-0', TOPIC_ID)).toBe(true);
-    broker.directory.settled('orders-0');
+    expect(broker.directory.isListedAsFailed('orders-0', TOPIC_ID)).toBe(true);
+    broker.directory.clearOffline('orders-0');
     await broker.directory.checkpoint(new Map());
-    expect(broker.directory.isNoted('orders-0', TOPIC_ID)).toBe(false);
+    expect(broker.directory.isListedAsFailed('orders-0', TOPIC_ID)).toBe(false);
     expect(disk.port().exists('/data/failed-logs')).toBe(false);
   });
 
@@ -134,8 +134,8 @@ describe('a log with a failed sync', () => {
     await failed(disk);
     disk.port().remove('/data/failed-logs');
     const broker = start(disk);
-    expect(broker.directory.isNoted('orders-0', TOPIC_ID)).toBe(false);
-    broker.directory.distrust('orders-0', TOPIC_ID);
+    expect(broker.directory.isListedAsFailed('orders-0', TOPIC_ID)).toBe(false);
+    broker.directory.markFailed('orders-0', TOPIC_ID);
     expect(outcome(() => broker.open())).toMatch(NOT_TRUSTED);
     await broker.directory.checkpoint(new Map());
     broker.kill();
@@ -153,7 +153,7 @@ describe('a log with a failed sync', () => {
     await second.directory.checkpoint(new Map());
     second.kill();
     const third = start(disk);
-    expect(third.directory.isNoted('orders-0', TOPIC_ID)).toBe(true);
+    expect(third.directory.isListedAsFailed('orders-0', TOPIC_ID)).toBe(true);
     expect(outcome(() => third.open())).toBe('ends at 1');
   });
 
@@ -205,7 +205,7 @@ describe('a log with a failed sync', () => {
           life,
           ...kept,
         ]);
-        broker.directory.settled('orders-0');
+        broker.directory.clearOffline('orders-0');
         await broker.directory.checkpoint(new Map([['orders-0', at(found.logEndOffset)]]));
         broker.kill();
         disk.crash();
@@ -222,9 +222,9 @@ describe('a log with a failed sync', () => {
     disk.fail({ operation: 'rename', path: /failed-logs/ });
     await expect(log.sync()).rejects.toMatchObject({ kind: 'offline' });
     await new Promise(setImmediate);
-    expect(broker.directory.mustWrite).toBe(true);
+    expect(broker.directory.hasUnwrittenFailures).toBe(true);
     await broker.directory.checkpoint(new Map());
-    expect(broker.directory.mustWrite).toBe(false);
+    expect(broker.directory.hasUnwrittenFailures).toBe(false);
     broker.kill();
     expect(outcome(() => start(disk).open())).toMatch(NOT_TRUSTED);
   });
@@ -337,7 +337,7 @@ describe('a log that was truncated by recovery', () => {
       expect(broker.directory.wasTruncated('orders-0', TOPIC_ID)).toBe(true);
       expect(broker.directory.wasTruncated('orders-0', OTHER_TOPIC_ID)).toBe(false);
       expect(broker.directory.wasTruncated('orders-1', TOPIC_ID)).toBe(false);
-      broker.directory.settled('orders-0');
+      broker.directory.clearOffline('orders-0');
       if (attempt === 1) await broker.directory.close(new Map());
       broker.kill();
       if (attempt === 0) disk.crash();
@@ -347,8 +347,8 @@ describe('a log that was truncated by recovery', () => {
     broker.directory.clearTruncated('orders-0');
     expect(broker.directory.wasTruncated('orders-0', TOPIC_ID)).toBe(false);
     // The cluster metadata may still say that it is offline, but the reason is known here.
-    expect(broker.directory.isNoted('orders-0', TOPIC_ID)).toBe(true);
-    broker.directory.settled('orders-0');
+    expect(broker.directory.isListedAsFailed('orders-0', TOPIC_ID)).toBe(true);
+    broker.directory.clearOffline('orders-0');
     await broker.directory.checkpoint(new Map());
     broker.kill();
     expect(disk.port().exists('/data/failed-logs')).toBe(false);

@@ -238,20 +238,20 @@ describe('a full disk', () => {
     disk.capacityBytes = disk.usedBytes + 3_000_000;
     const space = new FreeSpace(disk.port(), '/data', 2_000_000, logger);
     space.check();
-    expect(space.take(900_000)).toBe(true);
+    expect(space.tryReserve(900_000)).toBe(true);
     expect(space.isShort).toBe(false);
-    expect([space.take(1_500_000), space.take(1_400_000)]).toEqual([false, false]);
+    expect([space.tryReserve(1_500_000), space.tryReserve(1_400_000)]).toEqual([false, false]);
     expect([logged, space.isShort]).toEqual([['appends are refused'], true]);
     expect(space.shortage).toContain('/data has 3000000 bytes free');
     // A smaller append still fits.
-    expect(space.take(500_000)).toBe(true);
+    expect(space.tryReserve(500_000)).toBe(true);
     space.check();
     disk.capacityBytes += 400_000;
     space.check();
     expect(space.isShort).toBe(true);
     disk.capacityBytes += 100_000;
     // A rejected write extends the shortage, even if there seems to be room.
-    space.exhausted(10);
+    space.reportNoSpace(10);
     space.check();
     expect(space.isShort).toBe(true);
     space.check();

@@ -4,7 +4,7 @@
  */
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { knownExtent } from '#compiled/recovery/known-extent';
+import { requiredOffsetRange } from '#compiled/recovery/known-extent';
 import { bytesEqual } from '@relevo/base/bytes';
 import type { LogConfig } from '#compiled/files/log-config';
 import type { PartitionLogOptions } from '#compiled/segment/log-types';
@@ -13,7 +13,7 @@ import { verifyLog } from '#compiled/tools/verify-log';
 import { baseOffsetAt, nextOffsetAt, sizeInBytesAt } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import { batchesOf } from '@relevo/record/validate';
-import { compact } from '@relevo/simulation/compaction';
+import { compactClosedLog } from '@relevo/simulation/compaction';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import {
   DIRECTORY,
@@ -67,7 +67,7 @@ async function compacted(
   const upTo = at(log.segments.at(-1)?.baseOffset ?? 0);
   await log.allowGapsBelow(upTo);
   expect(await log.close()).toBe(true);
-  compact({ disk: disk.port(), directory: DIRECTORY, keeps, merged });
+  compactClosedLog({ disk: disk.port(), directory: DIRECTORY, keeps, merged });
   return before.filter((offset) => offset >= upTo || keeps(offset));
 }
 
@@ -85,7 +85,11 @@ const offsetsFrom = async (log: PartitionLog, from: number): Promise<number[]> =
 /** The number of damages that `relevo log verify` finds. Everything below `synced` was synced. */
 function damages(disk: SimulatedDisk, synced = END): number {
   const unknown = { logStart: undefined, syncedSegment: undefined, truncation: undefined };
-  const known = knownExtent({ ...unknown, recoveryPoint: at(synced), highWatermark: undefined });
+  const known = requiredOffsetRange({
+    ...unknown,
+    recoveryPoint: at(synced),
+    highWatermark: undefined,
+  });
   return verifyLog({ directory: DIRECTORY, known }, { disk: disk.port(), crc32c }).damages;
 }
 

@@ -1,5 +1,5 @@
 import { uuidFromBytes } from '@relevo/base/ids';
-import { isOlderCopy, numberOfStart } from '@relevo/base/incarnation';
+import { isRestoredFromOldCopy, incarnationNumber } from '@relevo/base/incarnation';
 import { utf8Encode } from '@relevo/base/bytes';
 import { replaceFileNow } from '#compiled/files/checkpoint-file';
 import { beginIncarnation } from '#compiled/directory/incarnations';
@@ -22,14 +22,14 @@ beforeEach(() => {
 test('each start gets the next number and lists the earlier ones', () => {
   const [first] = begin();
   const named = begin();
-  expect(named.map(numberOfStart)).toEqual([1, 2]);
+  expect(named.map(incarnationNumber)).toEqual([1, 2]);
   expect(named[0]).toBe(first);
 });
 
 test('a start is durable before it is returned', () => {
   const before = begin();
   disk.crash();
-  expect(isOlderCopy(begin(), before.at(-1) ?? '')).toBe(false);
+  expect(isRestoredFromOldCopy(begin(), before.at(-1) ?? '')).toBe(false);
 });
 
 test('an old copy is recognised, however often it is started', () => {
@@ -38,7 +38,8 @@ test('an old copy is recognised, however often it is started', () => {
   begin();
   const registered = begin().at(-1) ?? '';
   disk.restore(older);
-  for (let start = 0; start < 5; start++) expect(isOlderCopy(begin(), registered)).toBe(true);
+  for (let start = 0; start < 5; start++)
+    expect(isRestoredFromOldCopy(begin(), registered)).toBe(true);
 });
 
 test('only the last 200 starts are kept; an older one still counts as known', () => {
@@ -46,7 +47,7 @@ test('only the last 200 starts are kept; an older one still counts as known', ()
   let named: readonly string[] = [];
   for (let start = 0; start < 300; start++) named = begin();
   expect(named).toHaveLength(200);
-  expect(isOlderCopy(named, first)).toBe(false);
+  expect(isRestoredFromOldCopy(named, first)).toBe(false);
 });
 
 test('one damaged or missing file does not make the directory an old copy; two do', () => {
@@ -54,23 +55,23 @@ test('one damaged or missing file does not make the directory an old copy; two d
     begin();
     const registered = begin().at(-1) ?? '';
     disk.flipBit(`/data/${name}`, 8, 3);
-    expect(isOlderCopy(begin(), registered)).toBe(false);
+    expect(isRestoredFromOldCopy(begin(), registered)).toBe(false);
     disk.port().remove(`/data/${name}`);
-    expect(isOlderCopy(begin(), registered)).toBe(false);
+    expect(isRestoredFromOldCopy(begin(), registered)).toBe(false);
   }
   const registered = begin().at(-1) ?? '';
   disk.port().remove('/data/incarnations');
   disk.port().remove('/data/incarnations.copy');
-  expect(isOlderCopy(begin(), registered)).toBe(true);
+  expect(isRestoredFromOldCopy(begin(), registered)).toBe(true);
 });
 
 test('a file of an older version is read', () => {
   const port = disk.port();
   const before = `1.${'A'.repeat(21)}Q\n2.${'B'.repeat(21)}Q\n`;
   replaceFileNow(port, '/data/incarnations', utf8Encode(before));
-  expect(begin().map(numberOfStart)).toEqual([1, 2, 3]);
+  expect(begin().map(incarnationNumber)).toEqual([1, 2, 3]);
 });
 
 test('an id registered by an older version proves nothing', () => {
-  expect(isOlderCopy(begin(), 'AAAAAAAAAAAAAAAAAAAAAQ')).toBe(false);
+  expect(isRestoredFromOldCopy(begin(), 'AAAAAAAAAAAAAAAAAAAAAQ')).toBe(false);
 });

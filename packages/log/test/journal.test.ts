@@ -19,7 +19,7 @@ async function journaled({ count = 2, journalBackedBytesMax = 2 ** 20 } = {}) {
   const life = begin(newDisk(), journalBackedBytesMax);
   life.directory.journalAppends();
   const logs = Array.from({ length: count }, (_, partition) => open(life, partition, TOPIC_ID));
-  await Promise.all(logs.map((log) => log.make()));
+  await Promise.all(logs.map((log) => log.prepareForAppends()));
   const synced = [];
   life.disk.operationListeners.add((what, path) => what === 'datasync' && synced.push(path));
   /** Returns the files that were synced. */
@@ -218,7 +218,7 @@ describe('a tail', () => {
       const batchBytes = life.log.sizeBytes / 3;
       life.disk.fail({ operation: 'write', path: /orders-0/, times });
       await life.log.flush();
-      await life.directory.drop('orders-0');
+      await life.directory.closeOffline('orders-0');
       expect(setAside(life)).toHaveLength(batches * batchBytes);
     },
   );
@@ -260,7 +260,7 @@ describe('a tail', () => {
     expect(kindOf(() => open(next, 0, TOPIC_ID))).toBe('diskFull');
     life.disk.clearFaults();
     expect(await valuesOf(open(next, 0, TOPIC_ID))).toEqual(['a', 'b', 'c']);
-    expect(next.directory.isNoted('orders-0', TOPIC_ID)).toBe(false);
+    expect(next.directory.isListedAsFailed('orders-0', TOPIC_ID)).toBe(false);
     expect(next.directory.wasTruncated('orders-0', TOPIC_ID)).toBe(false);
   });
 });
@@ -376,7 +376,7 @@ test.each([
     async (life) => {
       await life.directory.delete('orders-0', TOPIC_ID);
       const log = open(life, 0, TOPIC_ID);
-      await log.make();
+      await log.prepareForAppends();
       appendValues(log, ['n']);
       await log.sync();
     },
@@ -423,7 +423,7 @@ describe('damage', () => {
 
   async function stopOffline(life, name) {
     life.directory.noteOffline(name, TOPIC_ID);
-    await life.directory.writeNotes();
+    await life.directory.writeFailedLogs();
     cutPower(life);
   }
 

@@ -130,7 +130,7 @@ describe('a clean shutdown', () => {
         appendValues(log, ['c']);
         disk.fail({ operation: 'datasync' });
         await expect(log.sync()).rejects.toThrowError(/offline/);
-        await directory.drop('orders-0');
+        await directory.closeOffline('orders-0');
       }
       await directory.close(new Map());
       expect(open(disk).wasCleanShutdown).toBe(false);
@@ -351,7 +351,7 @@ describe('a log with records whose directory is missing', () => {
     await Promise.all(logs.map((log) => log.sync()));
     await first.checkpoint(new Map(names.slice(1).map((name) => [name, at(1)])));
     await first.delete('deleted-0', TOPIC_ID);
-    await first.drop('forgotten-0');
+    await first.closeOffline('forgotten-0');
     disk.port().removeTree('/data/forgotten-0');
     await first.forget('forgotten-0');
     disk.crash();
@@ -400,8 +400,8 @@ describe('the content of a data directory', () => {
   test('partitions are listed with their topic ids, and other directories are ignored', async () => {
     const disk = newDisk();
     const directory = open(disk);
-    await openLog(directory, 'orders-0').make();
-    await openLog(directory, 'my-topic-3', OTHER_TOPIC_ID).make();
+    await openLog(directory, 'orders-0').prepareForAppends();
+    await openLog(directory, 'my-topic-3', OTHER_TOPIC_ID).prepareForAppends();
     openLog(directory, 'without-records-0', OTHER_TOPIC_ID);
     disk.port().makeDirectory('/data/controller');
     disk.port().makeDirectory('/data/raft-0');

@@ -6,7 +6,7 @@ import type { RepairOutcome } from '#compiled/repair/log-repair';
 import type { PartitionLog } from '#compiled/partition/partition-log';
 import type { RepairPeer } from '#compiled/repair/peer-batches';
 import { SegmentCache } from '#compiled/segment/segment-cache';
-import { knownExtentOf, verifyLog } from '#compiled/tools/verify-log';
+import { requiredOffsetRangeOf, verifyLog } from '#compiled/tools/verify-log';
 import { crc32c } from '@relevo/record/crc32c';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import {
@@ -72,8 +72,9 @@ async function scrub(log: PartitionLog): Promise<void> {
 async function repair(log: PartitionLog, ...peers: RepairPeer[]): Promise<RepairOutcome[]> {
   await scrub(log);
   const outcomes: RepairOutcome[] = [];
-  for (const { from } of log.repair.review()) outcomes.push(await log.repair.run(from, peers));
-  log.repair.review();
+  for (const { from } of log.repair.recheckDamage())
+    outcomes.push(await log.repair.run(from, peers));
+  log.repair.recheckDamage();
   return outcomes;
 }
 
@@ -353,7 +354,7 @@ test('a read error while the indexes are rebuilt is damage like any other', asyn
     if (operation === 'read' && ++reads === 1) disk.fail({ operation });
   });
   await expect(readAll(log, 3)).rejects.toMatchObject({ kind: 'corrupt' });
-  expect(log.repair.review()).toEqual([{ from: 0, to: 10 }]);
+  expect(log.repair.recheckDamage()).toEqual([{ from: 0, to: 10 }]);
 });
 
 test('too many open files fail a read and retention, but are not damage', async () => {
@@ -401,7 +402,7 @@ test('a verification names the offsets that cannot be read', async () => {
   await log.close();
   disk.flipBit(fileOf(0), 4 * SIZE - 3, 0);
   disk.port().remove(fileOf(10));
-  const known = knownExtentOf(disk.port(), DIRECTORY);
+  const known = requiredOffsetRangeOf(disk.port(), DIRECTORY);
   const { unreadable } = verifyLog({ directory: DIRECTORY, known }, { disk: disk.port(), crc32c });
   expect(unreadable).toEqual([
     { from: 3, to: 4 },

@@ -232,7 +232,7 @@ test('if the owner keeps a damaged log online, all damage is found and the rest 
   ).rejects.toMatchObject({
     kind: 'corrupt',
   });
-  log.giveUp();
+  log.goOfflineIfDamaged();
   expect(log.state).toBe('offline');
   expect(log.offlineReason?.kind).toBe('corrupt');
 });

@@ -114,7 +114,7 @@ test('a start does not read quiet logs, and their damage is found when they are 
   const first = await quiet(2, 'files');
   first.disk.port().remove('/data/orders-0/partition.metadata');
   const life = restart(first);
-  expect(life.directory.found('orders-0')?.topicId).toBe(TOPIC_ID);
+  expect(life.directory.foundAtStartup('orders-0')?.topicId).toBe(TOPIC_ID);
   expect([0, 1].map((n) => kindOf(() => open(life, n)))).toEqual(['corrupt', 'no error']);
 });
 
@@ -126,7 +126,7 @@ test('a wrong topic id in durable-logs does not make a log foreign', async () =>
     encodeCheckpoint([`orders 0 ${OTHER_TOPIC_ID}`]),
   );
   const life = restart(first);
-  expect(life.directory.foreignId('orders-0', TOPIC_ID)).toBeUndefined();
+  expect(life.directory.conflictingTopicId('orders-0', TOPIC_ID)).toBeUndefined();
   expect(await valuesOf(open(life, 0))).toBe('a');
 });
 
@@ -136,7 +136,7 @@ test('logs that take the names of deleted ones share one rewrite of the checkpoi
   life.changes.length = 0;
   const logs = openAll(life, 20);
   expect(life.changes.length).toBeLessThan(20);
-  for (const log of logs) await log.make();
+  for (const log of logs) await log.prepareForAppends();
   expect(open(restart(life), 19).logEndOffset).toBe(0);
 });
 
@@ -203,7 +203,7 @@ test('neither a start nor a check keeps a file open for each of many logs', asyn
   for (const log of logs) log.quiesce();
   await turn();
   expect(logs.every((log) => log.needsCheck)).toBe(true);
-  await Promise.all(logs.map((log) => log.make()));
+  await Promise.all(logs.map((log) => log.prepareForAppends()));
   expect(life.watched.openFiles).toBeLessThan(10);
   for (const log of logs) appendValues(log, ['b']);
   await Promise.all(logs.map((log) => log.sync()));

@@ -3,11 +3,11 @@
  * or a power cut during one leaves behind is not damage.
  */
 import { describe, expect, test } from 'vitest';
-import { notedLog } from '#compiled/directory/durable-logs';
+import { durableLogEntry } from '#compiled/directory/durable-logs';
 import type { LogDirectory } from '#compiled/directory/log-directory';
 import { LogError } from '#compiled/files/log-error';
 import type { PartitionLog } from '#compiled/partition/partition-log';
-import { knownExtentOf, verifyLog } from '#compiled/tools/verify-log';
+import { requiredOffsetRangeOf, verifyLog } from '#compiled/tools/verify-log';
 import { crc32c } from '@relevo/record/crc32c';
 import type { EventOwner } from '@relevo/simulation/scheduler';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
@@ -95,8 +95,8 @@ const outcome = (disk: SimulatedDisk): string => {
 /** The number of damages that `relevo log verify` finds. */
 const damages = (disk: SimulatedDisk): number => {
   const port = disk.port();
-  const known = knownExtentOf(port, DIRECTORY);
-  const noted = notedLog(port, DIRECTORY);
+  const known = requiredOffsetRangeOf(port, DIRECTORY);
+  const noted = durableLogEntry(port, DIRECTORY);
   return verifyLog({ directory: DIRECTORY, known, noted }, { disk: port, crc32c }).damages;
 };
 

@@ -9,7 +9,7 @@ const SECRET = upTo(16);
 test('digests of keys are those of the reference implementation of SipHash', () => {
   const keys = new KeyDigest(SECRET);
   const digests = [0, 1, 7, 8, 15, 16].map((length) => {
-    keys.take(upTo(length), 0, length);
+    keys.compute(upTo(length), 0, length);
     return Buffer.from(new Uint8Array(keys.digest.buffer)).toString('hex');
   });
   expect(digests).toEqual([

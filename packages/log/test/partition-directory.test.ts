@@ -11,7 +11,7 @@ import {
   partitionDirectory,
   setAsideDirectory,
 } from '#compiled/files/partition-directory';
-import { verifyLog, knownExtentOf } from '#compiled/tools/verify-log';
+import { verifyLog, requiredOffsetRangeOf } from '#compiled/tools/verify-log';
 import { crc32c } from '@relevo/record/crc32c';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import {
@@ -154,7 +154,7 @@ describe('the log of a topic with the longest name', () => {
     expect(openDirectory(disk).partitions).toMatchObject([
       { name: NAME, topic: LONG, topicId: undefined },
     ]);
-    const known = knownExtentOf(port, PATH);
+    const known = requiredOffsetRangeOf(port, PATH);
     expect(known.recoveryPoint).toBe(2);
     const report = verifyLog({ directory: PATH, known }, { disk: port, crc32c });
     expect(report.damages).toBe(1);

@@ -173,7 +173,7 @@ describe('a log whose files are created later', () => {
     const disk = newDisk();
     const log = later(disk);
     disk.hang();
-    const made = log.make();
+    const made = log.prepareForAppends();
     appendValues(log, ['a']);
     expect(log.acceptsNow(1)).toBe(true);
     disk.unhang();
@@ -188,7 +188,7 @@ describe('a log whose files are created later', () => {
     const disk = newDisk();
     const log = later(disk);
     disk.hang();
-    void log.make();
+    void log.prepareForAppends();
     const deleted = log.delete();
     disk.unhang();
     await deleted;
@@ -199,10 +199,10 @@ describe('a log whose files are created later', () => {
     const disk = newDisk();
     const log = later(disk);
     disk.fail({ operation: 'write', code: 'FULL', path: /partition.metadata/ });
-    await expect(log.make()).rejects.toMatchObject({ kind: 'diskFull' });
+    await expect(log.prepareForAppends()).rejects.toMatchObject({ kind: 'diskFull' });
     expect(log.state).toBe('online');
     disk.fail({ operation: 'open', path: /\.log$/ });
-    await expect(log.make()).rejects.toMatchObject({ kind: 'offline' });
+    await expect(log.prepareForAppends()).rejects.toMatchObject({ kind: 'offline' });
     expect(log.state).toBe('offline');
   });
 });

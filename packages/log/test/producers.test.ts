@@ -161,7 +161,7 @@ describe('idempotent producers', () => {
     }
     nowMs = 1001;
     expect([state.size, state.entries().length]).toEqual([100, 0]);
-    state.sweep();
+    state.removeExpired();
     expect(state.size).toBe(0);
   });
 

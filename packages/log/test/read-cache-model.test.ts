@@ -21,12 +21,12 @@ test.each(SEEDS)(
     await world.run(async () => {
       const taken = new Set<Uint8Array>();
       const memory = {
-        take(length: number): Uint8Array {
+        acquire(length: number): Uint8Array {
           const bytes = new Uint8Array(length);
           taken.add(bytes);
           return bytes;
         },
-        give: (bytes: Uint8Array) => expect(taken.delete(bytes.fill(0xdb))).toBe(true),
+        release: (bytes: Uint8Array) => expect(taken.delete(bytes.fill(0xdb))).toBe(true),
       };
       const bytesMax = prng.pick([2_000, 50_000]);
       let isTight = false;
@@ -84,7 +84,7 @@ test.each(SEEDS)(
             { from: at(from), upTo, maxBytes, atLeastOne },
             {
               allocate: (length, cached) =>
-                hasRoom ? buffers[buffers.push(cached ?? memory.take(length)) - 1] : undefined,
+                hasRoom ? buffers[buffers.push(cached ?? memory.acquire(length)) - 1] : undefined,
               afterResponse: (readAhead) => unsent.push(readAhead),
               nextBytes: maxBytes,
               minBytes: 1,

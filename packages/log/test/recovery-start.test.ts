@@ -4,8 +4,8 @@ import type { Offset } from '@relevo/base/ids';
 import type { Disk, DiskFile } from '@relevo/base/ports';
 import { runInSlices } from '#compiled/files/steps';
 import { PartitionLog } from '#compiled/partition/partition-log';
-import { Gaps } from '#compiled/files/gaps';
-import { judgeTailSteps } from '#compiled/recovery/torn-tail';
+import { CompactionGaps } from '#compiled/files/gaps';
+import { classifyInvalidTailSteps } from '#compiled/recovery/torn-tail';
 import { crc32c } from '@relevo/record/crc32c';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 import {
@@ -263,12 +263,12 @@ describe('work in steps', () => {
       0,
     );
     let steps = 0;
-    const judging = judgeTailSteps({
+    const judging = classifyInvalidTailSteps({
       file,
       position: 0,
       fileBytes: size,
       expected: at(0),
-      gaps: new Gaps(),
+      gaps: new CompactionGaps(),
       crc32c,
     });
     for (let next = judging.next(); next.done !== true; next = judging.next()) {

@@ -34,7 +34,7 @@ function open(disk) {
   const checkpoint = () => directory.checkpoint(new Map([[NAME, log.logEndOffset]]));
   const rewind = async (offset: number) => {
     if (log.rewind.obeyedEpoch === 0) return;
-    await log.rewind.cut(at(offset), NOW_MS);
+    await log.rewind.truncateTo(at(offset), NOW_MS);
     await checkpoint();
     await log.rewind.finish(0);
   };
@@ -88,9 +88,9 @@ test('a log that is compacted beyond a rewind refuses it, unless nothing stays',
   for (let count = 0; count < 9; count++)
     log.appendAsLeader(batch({ keys: ['k'] }), epoch(0), NOW_MS);
   await compact(log);
-  await expect(log.rewind.cut(at(3), NOW_MS)).rejects.toThrow('was compacted up to');
-  await log.rewind.cut(at(0), NOW_MS);
-  expect([log.logEndOffset, log.compaction.reach]).toEqual([0, 0]);
+  await expect(log.rewind.truncateTo(at(3), NOW_MS)).rejects.toThrow('was compacted up to');
+  await log.rewind.truncateTo(at(0), NOW_MS);
+  expect([log.logEndOffset, log.compaction.maybeCompactedTo]).toEqual([0, 0]);
 });
 
 test('so does a log that has copied the beginning of such a log, also after a restart', async () => {
@@ -99,5 +99,7 @@ test('so does a log that has copied the beginning of such a log, also after a re
   await log.allowGapsBelow(at(50));
   log.appendAsFollower(batch({ baseOffset: 5, leaderEpoch: 0 }), NOW_MS);
   await log.close();
-  await expect(openLog(disk).rewind.cut(at(20), NOW_MS)).rejects.toThrow('compacted up to 50');
+  await expect(openLog(disk).rewind.truncateTo(at(20), NOW_MS)).rejects.toThrow(
+    'compacted up to 50',
+  );
 });

@@ -208,7 +208,7 @@ export async function compact(
 ): Promise<PassEnd | undefined> {
   await settle(log);
   const { nowMs = NOW_MS, stable = log.logEndOffset, mapBytes = 2 ** 20 } = options;
-  const dirt = log.compaction.dirt(stable, nowMs);
+  const dirt = log.compaction.dirtyRange(stable, nowMs);
   const { dropsTombstones = true } = options;
   if (!dirt.isDue && !(dirt.areTombstonesDue && dropsTombstones)) return undefined;
   const secret = new Uint8Array(16).fill(9);

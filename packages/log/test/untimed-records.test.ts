@@ -45,7 +45,7 @@ describe.each([-1, -315_619_200_000])('with the timestamp %d', (untimed) => {
     for (const hours of [0, 0, 0]) write(log, untimed, after(hours));
     await settle(log);
     const isDue = (hours: number): boolean =>
-      log.compaction.dirt(log.logEndOffset, after(hours)).isDue;
+      log.compaction.dirtyRange(log.logEndOffset, after(hours)).isDue;
     expect([isDue(1), isDue(3)]).toEqual([false, true]);
   });
 

@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import { encodeCheckpoint } from '#compiled/files/checkpoint-file';
-import { knownExtent } from '#compiled/recovery/known-extent';
-import { knownExtentOf, verifyLog } from '#compiled/tools/verify-log';
-import type { KnownExtent } from '#compiled/recovery/known-extent';
+import { requiredOffsetRange } from '#compiled/recovery/known-extent';
+import { requiredOffsetRangeOf, verifyLog } from '#compiled/tools/verify-log';
+import type { RequiredOffsetRange } from '#compiled/recovery/known-extent';
 import type { LogReport } from '#compiled/tools/verify-log';
 import { crc32c } from '@relevo/record/crc32c';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';
@@ -18,8 +18,8 @@ import {
   openLog,
 } from './support.ts';
 
-const known = (recoveryPoint: number): KnownExtent =>
-  knownExtent({
+const known = (recoveryPoint: number): RequiredOffsetRange =>
+  requiredOffsetRange({
     logStart: undefined,
     recoveryPoint: at(recoveryPoint),
     highWatermark: undefined,
@@ -206,15 +206,15 @@ describe('verifying a log', () => {
       disk.port().open(name, 'create').write(text, 0);
     const unknown = { start: undefined, recoveryPoint: 0, syncedEnd: 0, segment: undefined };
     disk.port().makeDirectory(DIRECTORY);
-    expect(knownExtentOf(disk.port(), DIRECTORY)).toEqual(unknown);
+    expect(requiredOffsetRangeOf(disk.port(), DIRECTORY)).toEqual(unknown);
     put('/data/recovery-point-offset-checkpoint', encodeCheckpoint(['orders 0 17', 'other 1 5']));
     put('/data/log-start-offset-checkpoint', encodeCheckpoint(['orders 0 3']));
     put('/data/replication-offset-checkpoint', encodeCheckpoint(['orders 0 9']));
     put(path(`${String(12).padStart(20, '0')}.synced`), new Uint8Array(0));
     const found = { start: 3, recoveryPoint: 17, syncedEnd: 17, segment: 12 };
-    expect(knownExtentOf(disk.port(), DIRECTORY)).toEqual(found);
+    expect(requiredOffsetRangeOf(disk.port(), DIRECTORY)).toEqual(found);
     put(path('truncation-checkpoint'), new TextEncoder().encode('0\n1\n4\n'));
-    expect(knownExtentOf(disk.port(), DIRECTORY)).toEqual({
+    expect(requiredOffsetRangeOf(disk.port(), DIRECTORY)).toEqual({
       ...unknown,
       start: 3,
       recoveryPoint: 4,
@@ -228,7 +228,7 @@ describe('verifying a log', () => {
     const text = new TextEncoder().encode('0\n1\norders 0 17\n');
     disk.port().open('/data/log-start-offset-checkpoint', 'create').write(text, 0);
     disk.port().open('/data/recovery-point-offset-checkpoint', 'create').write(text, 0);
-    expect(knownExtentOf(disk.port(), DIRECTORY)).toMatchObject({
+    expect(requiredOffsetRangeOf(disk.port(), DIRECTORY)).toMatchObject({
       start: undefined,
       recoveryPoint: 17,
     });

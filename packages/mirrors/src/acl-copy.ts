@@ -14,36 +14,42 @@ import {
   DescribeClientQuotasApi,
   DescribeUserScramCredentialsApi,
 } from '@relevo/kafka-protocol/gen/apis';
-import type { CallerFor, LocalAcls } from './broker-services.ts';
-import { callerOf, finding } from './copy-support.ts';
-import type { Findings, Link } from './link.ts';
-import { coversTopic as covers, otherTeams, ownTopics } from './living-here.ts';
-import { denialsWithin, narrowingOf } from './narrowed-rules.ts';
-import type { NarrowedRulesDeps, Narrowing } from './narrowed-rules.ts';
-import { copiedBy, isPattern, offeredRules, ruleFinding, ruleText } from './offered-rules.ts';
-import type { Offer } from './offered-rules.ts';
+import type { MirrorCallerFactory, LocalAcls } from './broker-services.ts';
+import { mirrorCaller, formatFinding } from './copy-support.ts';
+import type { MirrorFindings, MirrorLink } from './link.ts';
+import { coversTopic as covers, otherTeamsResources, unmirroredTopics } from './living-here.ts';
+import { narrowedDenyAcls, createAclNarrower } from './narrowed-rules.ts';
+import type { NarrowedAclsDeps, AclNarrower } from './narrowed-rules.ts';
+import {
+  aclsCopiedBy,
+  isPattern,
+  copyableAcls,
+  formatAclFinding,
+  formatAcl,
+} from './offered-rules.ts';
+import type { CopyableAcls } from './offered-rules.ts';
 import { SourceError } from './source/source.ts';
 
 const RULES_PER_CHANGE = 500;
 const USERS_SHOWN_MAX = 200;
 
-export interface AclCopyDeps extends NarrowedRulesDeps {
+export interface AclSyncDeps extends NarrowedAclsDeps {
   readonly acls: LocalAcls;
-  readonly callerFor: CallerFor;
+  readonly callerFor: MirrorCallerFactory;
 }
 
-interface SourceRules extends Offer {
-  readonly narrow: Narrowing;
+interface SourceRules extends CopyableAcls {
+  readonly narrow: AclNarrower;
 }
 
-export class AclCopy {
-  readonly #deps: AclCopyDeps;
+export class AclSync {
+  readonly #deps: AclSyncDeps;
 
-  constructor(deps: AclCopyDeps) {
+  constructor(deps: AclSyncDeps) {
     this.#deps = deps;
   }
 
-  async check(link: Link, topics: ReadonlySet<string>): Promise<Findings> {
+  async check(link: MirrorLink, topics: ReadonlySet<string>): Promise<MirrorFindings> {
     const { image, acls } = this.#deps;
     const warnings = await usersAndQuotas(link, image());
     const { rules, code } = await tryRules(link);
@@ -59,14 +65,14 @@ export class AclCopy {
   }
 
   /** Returns warnings about the source cluster's ACLs that this cluster would lack once mirroring ends. */
-  async preview(link: Link): Promise<string[]> {
+  async preview(link: MirrorLink): Promise<string[]> {
     if (!link.options.acls) return [];
     const { rules, code } = await tryRules(link);
     return code === 'NONE' ? this.#report(link, rules) : [refusal(code)];
   }
 
   async #report(
-    link: Link,
+    link: MirrorLink,
     rules: readonly Acl[],
     planned?: ReadonlySet<string>,
   ): Promise<string[]> {
@@ -78,18 +84,18 @@ export class AclCopy {
     return [
       ...warnings,
       ...offer.warnings,
-      ...ruleFinding(
+      ...formatAclFinding(
         "these ACLs will also apply to this cluster's own resources with such names",
         changes.filter(isPattern),
       ),
-      ...ruleFinding('ACLs on the cluster are not copied', rules.filter(isOfCluster)),
-      ...ruleFinding(
+      ...formatAclFinding('ACLs on the cluster are not copied', rules.filter(isOfCluster)),
+      ...formatAclFinding(
         'these ACLs are not copied, because they concern nothing that the mirror selects',
         unselected.filter((rule) => !isOfCluster(rule)),
       ),
-      ...finding(
+      ...formatFinding(
         'the members of these principals are not copied',
-        [...copiedBy(image(), link), ...changes]
+        [...aclsCopiedBy(image(), link), ...changes]
           .map(({ principal }) => principal)
           .filter((one) => !one.startsWith('User:')),
       ),
@@ -97,36 +103,36 @@ export class AclCopy {
   }
 
   async #offer(
-    link: Link,
+    link: MirrorLink,
     listed: readonly Acl[],
     planned?: ReadonlySet<string>,
   ): Promise<SourceRules> {
-    const offer = await offeredRules(this.#deps.image, link, listed);
-    const others = await otherTeams(this.#deps.image(), link, planned);
-    return { ...offer, narrow: await narrowingOf(this.#deps, link, others, offer.rules) };
+    const offer = await copyableAcls(this.#deps.image, link, listed);
+    const others = await otherTeamsResources(this.#deps.image(), link, planned);
+    return { ...offer, narrow: await createAclNarrower(this.#deps, link, others, offer.rules) };
   }
 
-  #followed({ name }: Link): string[] {
+  #followed({ name }: MirrorLink): string[] {
     return topicsOfMirror(this.#deps.image(), name)
       .filter(followsSource)
       .map((one) => one.name);
   }
 
   /** Adds and removes copied ACLs so that they match the source. Returns warnings. */
-  async copy(link: Link): Promise<string[]> {
+  async copy(link: MirrorLink): Promise<string[]> {
     const { image, acls } = this.#deps;
     if (!link.options.acls)
-      return finding(
+      return formatFinding(
         'without --acls, these copied ACLs no longer follow the source',
-        copiedBy(image(), link).map(ruleText),
+        aclsCopiedBy(image(), link).map(formatAcl),
       );
-    const { rules, code } = await readRules(link);
+    const { rules, code } = await readSourceAcls(link);
     if (code !== 'NONE') throw new SourceError(refusal(code));
     const offer = await this.#offer(link, rules);
     const current = (): Plan => plan(image(), acls, link, offer, this.#followed(link));
     const { changes, warnings } = current();
     for (let done = 0; done < changes.length; done += RULES_PER_CHANGE)
-      await acls.alter(callerOf(link, this.#deps.callerFor), () =>
+      await acls.alter(mirrorCaller(link, this.#deps.callerFor), () =>
         current().changes.slice(0, RULES_PER_CHANGE),
       );
     return [...warnings, ...offer.warnings];
@@ -149,7 +155,7 @@ interface Plan {
 function plan(
   image: ClusterImage,
   acls: LocalAcls,
-  link: Link,
+  link: MirrorLink,
   { rules, narrow }: SourceRules,
   followed: readonly string[],
 ): Plan {
@@ -157,13 +163,13 @@ function plan(
   const promoted = new Set(
     topicsOfMirror(image, link.name).flatMap((one) => (followsSource(one) ? [] : one.name)),
   );
-  const own = new Set(ownTopics(image, link.name));
+  const own = new Set(unmirroredTopics(image, link.name));
   // Topics whose ACLs do not follow the source's, because this mirror no longer copies them or
   // never did.
   const settled = new Set([...own, ...promoted]);
   const following = new Set(followed.filter((name) => !settled.has(name)));
   const mirrored = new Set([...following, ...promoted]);
-  const copied = copiedBy(image, link);
+  const copied = aclsCopiedBy(image, link);
   const isLeftAlone = (rule: Acl): boolean =>
     covers(rule, image.acls.has(aclKey(rule)) ? settled : promoted) && !covers(rule, following);
   const moved = granteesOf([
@@ -202,7 +208,7 @@ function plan(
     if (!limitsGrant && !isSelected(rule)) return [];
     if (!isTooWide(rule)) return rule;
     narrowed.push(rule);
-    return [...perTopic(rule, mirrored), ...(limitsGrant ? denialsWithin(rule, grants) : [])];
+    return [...perTopic(rule, mirrored), ...(limitsGrant ? narrowedDenyAcls(rule, grants) : [])];
   });
   const { rules: wanted, warnings } = narrow(selected);
   const byKey = new Map(wanted.map((rule) => [aclKey(rule), rule]));
@@ -241,29 +247,29 @@ function plan(
     ),
     warnings: [
       ...warnings,
-      ...ruleFinding(
+      ...formatAclFinding(
         'these ACLs are not copied, because their user was deleted here; if the name means the same user again, grant them here',
         absent.filter(isOfDeleted),
       ),
-      ...finding(
+      ...formatFinding(
         "these ACLs would cover this cluster's own topics, so they are copied for each mirrored topic instead",
-        narrowed.map(ruleText),
+        narrowed.map(formatAcl),
       ),
-      ...finding(
+      ...formatFinding(
         "these ACLs of the source also cover this cluster's own topics",
-        wanted.filter((rule) => covers(rule, own)).map(ruleText),
+        wanted.filter((rule) => covers(rule, own)).map(formatAcl),
       ),
-      ...finding(
+      ...formatFinding(
         'these ACLs no longer follow the source, and stay here because their topics are promoted',
-        revoked.filter(isFrozen).map(ruleText),
+        revoked.filter(isFrozen).map(formatAcl),
       ),
-      ...finding(
+      ...formatFinding(
         'these ACLs of the source are not copied, because their topics are promoted',
-        missing.filter(isFrozen).map(ruleText),
+        missing.filter(isFrozen).map(formatAcl),
       ),
-      ...finding(
+      ...formatFinding(
         'the source lacks these ACLs of rejoined topics; if it has revoked them, remove them here too',
-        outdated.map(ruleText),
+        outdated.map(formatAcl),
       ),
     ],
   };
@@ -281,13 +287,15 @@ const refusal = (code: string): string =>
   `the source does not show its ACLs (${code}): it needs an authorizer, and the mirror's user the right to describe the cluster; or leave out --acls`;
 
 /** Reads the source's ACLs. Errors are returned, not thrown, since hosted Kafka services may lack the API. */
-const tryRules = (link: Link): ReturnType<typeof readRules> =>
-  readRules(link).catch((error: unknown) => {
+const tryRules = (link: MirrorLink): ReturnType<typeof readSourceAcls> =>
+  readSourceAcls(link).catch((error: unknown) => {
     if (!(error instanceof ApiError)) throw error;
     return { rules: [], code: error.message };
   });
 
-export async function readRules({ source }: Link): Promise<{ rules: Acl[]; code: string }> {
+export async function readSourceAcls({
+  source,
+}: MirrorLink): Promise<{ rules: Acl[]; code: string }> {
   const { errorCode, resources } = await source.call('any', DescribeAclsApi, () => ({
     resourceTypeFilter: ANY,
     patternTypeFilter: ANY,
@@ -307,7 +315,10 @@ export async function readRules({ source }: Link): Promise<{ rules: Acl[]; code:
  * Returns warnings about the source's users and quotas, which are not copied. Hosted sources often
  * cannot list them, and that must not keep a mirror from starting.
  */
-async function usersAndQuotas({ source }: Link, { credentials }: ClusterImage): Promise<string[]> {
+async function usersAndQuotas(
+  { source }: MirrorLink,
+  { credentials }: ClusterImage,
+): Promise<string[]> {
   const warnings: string[] = [];
   const ask = async <Answer extends { errorCode: number }>(
     what: string,
@@ -340,11 +351,11 @@ async function usersAndQuotas({ source }: Link, { credentials }: ClusterImage): 
   );
   return [
     ...warnings,
-    ...finding(
+    ...formatFinding(
       'these users need a new password here',
       users?.results.flatMap(({ user }) => (here.has(user) ? [] : user)) ?? [],
       USERS_SHOWN_MAX,
     ),
-    ...finding('these quotas are not copied', entities ?? []),
+    ...formatFinding('these quotas are not copied', entities ?? []),
   ];
 }

@@ -28,7 +28,7 @@ export interface Caller {
 }
 
 /** Creates a `Caller` identity for a change that a mirror makes by itself, not for a client. */
-export type CallerFor = (actor: Actor) => Caller;
+export type MirrorCallerFactory = (actor: Actor) => Caller;
 
 /** The broker's authorization and audit log. */
 export interface Access {
@@ -67,7 +67,7 @@ export interface ImageWaits {
 }
 
 /** Calls to the active controller of this cluster. */
-export interface Controller {
+export interface MirrorControllerCalls {
   /** Changes a mirror, and returns an index of the metadata log that includes the change. */
   readonly alterMirror: (change: MirrorChange, caller: Caller | undefined) => Promise<number>;
   /**
@@ -173,18 +173,21 @@ interface LeaderFetch {
 }
 
 /** A leader's answer to a fetch, for one partition. */
-export type Fetched = { readonly topicId: string; readonly partition: number } & (
+export type PartitionFetchResult = { readonly topicId: string; readonly partition: number } & (
   | { readonly kind: 'records'; readonly batches: Uint8Array }
   | { readonly kind: 'diverging' }
   | { readonly kind: 'refused'; readonly code: ErrorCode; readonly message: string }
 );
 
-export interface Leaders {
+export interface LeaderCalls {
   /** Reads batches from a partition leader of this cluster. The answers come in any order. */
-  readonly fetch: (leader: BrokerId, request: LeaderFetch) => Promise<readonly Fetched[]>;
+  readonly fetch: (
+    leader: BrokerId,
+    request: LeaderFetch,
+  ) => Promise<readonly PartitionFetchResult[]>;
 }
 
 /** Calls that store and load chunks of a source cluster's group, queue and MQTT session state. */
-export type Chunks = {
+export type StateChunkStore = {
   readonly [Kind in keyof ChunkCalls]: (request: ChunkCalls[Kind][0]) => Promise<Uint8Array>;
 };

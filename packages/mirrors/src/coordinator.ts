@@ -14,13 +14,13 @@ import {
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MirrorChange, TopicTransition } from '@relevo/controller/mirrors/mirror-changes';
-import { NO_CUT } from '@relevo/controller/mirrors/mirror-moments';
+import { NO_TRUNCATION } from '@relevo/controller/mirrors/mirror-moments';
 import { FOLLOWED_SETTINGS } from '@relevo/controller/mirrors/mirror-rules';
 import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
 import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
 import { RETAINED_TOPIC, SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
-import { isPassing, problemOf } from '@relevo/domain/passing-states';
+import { isTransientProblem, problemTextOf } from '@relevo/domain/passing-states';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import { CONTEXT_SETTING } from '@relevo/domain/schema-contexts';
 import { firstTimeline, forkBetween } from '@relevo/domain/timeline';
@@ -28,25 +28,30 @@ import type { Timeline } from '@relevo/domain/timeline';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { MirrorProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
-import type { AclCopy } from './acl-copy.ts';
-import { abridged, finding } from './copy-support.ts';
-import type { GroupOffsets } from './group-offsets.ts';
-import { NOTES_MAX, Rewinder } from './handover/rewinder.ts';
-import type { RewinderDeps } from './handover/rewinder.ts';
-import { strandedGroups, strandedOffsets, waitingOffsets, withoutFollowers } from './leftovers.ts';
-import { whyHalted } from './link.ts';
-import type { Link } from './link.ts';
-import type { MetadataChanges } from './metadata-changes.ts';
+import type { AclSync } from './acl-copy.ts';
+import { abridgedList, formatFinding } from './copy-support.ts';
+import type { GroupOffsetSync } from './group-offsets.ts';
+import { OPERATOR_NOTES_MAX, TopicTruncator } from './handover/rewinder.ts';
+import type { TopicTruncatorDeps } from './handover/rewinder.ts';
+import {
+  strandedGroups,
+  countStrandedOffsets,
+  countUnmirroredOffsets,
+  withoutReverseMirrors,
+} from './leftovers.ts';
+import { haltReason } from './link.ts';
+import type { MirrorLink } from './link.ts';
+import type { MirrorMetadataWriter } from './metadata-changes.ts';
 import { describeAtSource } from './moments/ask-source.ts';
-import { MomentKeeper } from './moments/moment-keeper.ts';
-import type { MomentKeeperDeps } from './moments/moment-keeper.ts';
-import type { SchemaRounds } from './schema-rounds.ts';
-import { boundsOf, selectedTopics, whyUnusable } from './source-topics.ts';
+import { FailoverPointTracker } from './moments/moment-keeper.ts';
+import type { FailoverPointTrackerDeps } from './moments/moment-keeper.ts';
+import type { SchemaSyncScheduler } from './schema-rounds.ts';
+import { fetchSourceOffsets, selectedTopics, unusableTopicReason } from './source-topics.ts';
 import { SourceError } from './source/source.ts';
 import type { SourceMetadata, SourceTopic } from './source/source.ts';
-import type { LocalState } from './state/adoptions.ts';
-import type { ClusterProgress } from './status.ts';
-import { settingsForCopies } from './topic-contexts.ts';
+import type { LocalCoordinators } from './state/adoptions.ts';
+import type { MirrorClusterProgress } from './status.ts';
+import { settingsForMirroredTopics } from './topic-contexts.ts';
 import type { TopicContextsDeps } from './topic-contexts.ts';
 
 /**
@@ -60,22 +65,22 @@ const PASSING_REFRESH_MS = 1_000;
 const PROMOTION_POLL_MS = 100;
 const PROBLEMS_MAX = 20;
 
-export interface CoordinatorDeps
+export interface MirrorCoordinatorDeps
   extends
     Pick<Ports, 'clock' | 'random' | 'logger'>,
-    RewinderDeps,
-    MomentKeeperDeps,
+    TopicTruncatorDeps,
+    FailoverPointTrackerDeps,
     TopicContextsDeps {
   readonly image: () => ClusterImage;
-  readonly changes: MetadataChanges;
-  readonly groupOffsets: GroupOffsets;
-  readonly aclCopy: AclCopy;
-  readonly localState: LocalState;
-  readonly schemas: SchemaRounds;
-  readonly progress: () => Promise<ClusterProgress>;
+  readonly changes: MirrorMetadataWriter;
+  readonly groupOffsets: GroupOffsetSync;
+  readonly aclCopy: AclSync;
+  readonly localState: LocalCoordinators;
+  readonly schemas: SchemaSyncScheduler;
+  readonly progress: () => Promise<MirrorClusterProgress>;
 }
 
-export type Outcome = Pick<
+export type MirrorSyncOutcome = Pick<
   MirrorProgress,
   'problems' | 'warnings' | 'stranded' | 'strandedGroups' | 'lingeringGroups' | 'waiting'
 >;
@@ -83,14 +88,14 @@ export type Outcome = Pick<
 export const notAdopted = (topic: string): string =>
   `topic "${topic}" exists here already, and a mirror never adopts a topic: use --exclude, or delete it here if nobody needs its records`;
 
-export class Coordinator {
-  readonly #link: Link;
-  readonly #deps: CoordinatorDeps;
-  readonly #rewinder: Rewinder;
+export class MirrorCoordinator {
+  readonly #link: MirrorLink;
+  readonly #deps: MirrorCoordinatorDeps;
+  readonly #rewinder: TopicTruncator;
   /** Tracks the offsets and group state that a failover would restore. Undefined while nothing is mirrored. */
-  #moments: MomentKeeper | undefined;
+  #failoverPoints: FailoverPointTracker | undefined;
   #layout: string | undefined;
-  #outcome: Outcome = {
+  #outcome: MirrorSyncOutcome = {
     problems: [],
     warnings: [],
     stranded: [],
@@ -104,21 +109,21 @@ export class Coordinator {
   #refreshedFor = '';
   #isRunning = false;
 
-  constructor(link: Link, deps: CoordinatorDeps) {
+  constructor(link: MirrorLink, deps: MirrorCoordinatorDeps) {
     this.#link = link;
     this.#deps = deps;
-    this.#rewinder = new Rewinder(link, deps);
+    this.#rewinder = new TopicTruncator(link, deps);
   }
 
   /**
    * The result of the last sync with the source cluster. Its failures are reported as problems if
    * the mirror is copying records now, and only as warnings if the copying is paused or has ended.
    */
-  get outcome(): Outcome {
+  get outcome(): MirrorSyncOutcome {
     const { problems, warnings } = this.#outcome;
     const failures = [...new Set([...this.#promotionProblems, ...problems])].slice(0, PROBLEMS_MAX);
     const stuck = this.#rewinder.problems;
-    const moments = this.#moments?.findings ?? { problems: [], warnings: [] };
+    const moments = this.#failoverPoints?.findings ?? { problems: [], warnings: [] };
     return this.#isCopying
       ? {
           ...this.#outcome,
@@ -139,7 +144,7 @@ export class Coordinator {
 
   /** Frees the in-memory copy of the source's group state, when this broker has nothing to coordinate. */
   resign(): void {
-    this.#moments = undefined;
+    this.#failoverPoints = undefined;
   }
 
   /**
@@ -158,19 +163,19 @@ export class Coordinator {
     const before = this.outcome.problems;
     if (clock.monotonicMs() >= this.#polledMs + PROMOTION_POLL_MS) {
       this.#promotionProblems = await this.#promote(mirror).catch((error: unknown) => [
-        problemOf(error),
+        problemTextOf(error),
       ]);
       this.#polledMs = clock.monotonicMs();
     }
     const refreshMs = Math.min(
       this.#link.options.refreshMs || REFRESH_MS,
-      before.some(isPassing) ? PASSING_REFRESH_MS : Infinity,
+      before.some(isTransientProblem) ? PASSING_REFRESH_MS : Infinity,
     );
     const isDue = clock.monotonicMs() >= this.#refreshedMs + refreshMs;
-    const layout = this.#moments?.layout ?? this.#layout;
+    const layout = this.#failoverPoints?.layout ?? this.#layout;
     if (isDue || this.#refreshedFor !== mirror.changeId || layout !== (this.#layout ??= layout)) {
       this.#layout = layout;
-      await this.#refresh(mirror);
+      await this.#syncWithSource(mirror);
       [this.#refreshedMs, this.#refreshedFor] = [clock.monotonicMs(), mirror.changeId];
     }
     const [why] = this.outcome.problems.filter((one) => !before.includes(one));
@@ -179,8 +184,8 @@ export class Coordinator {
     this.#isRunning = false;
   }
 
-  get #keeper(): MomentKeeper {
-    return (this.#moments ??= new MomentKeeper(this.#link, this.#deps));
+  get #keeper(): FailoverPointTracker {
+    return (this.#failoverPoints ??= new FailoverPointTracker(this.#link, this.#deps));
   }
 
   /** Creates the selected topics, and gives them the partitions and settings of their sources. Returns the problems. */
@@ -196,7 +201,7 @@ export class Coordinator {
         followsSource(entry) && entry.sourceTopicId === id && before.topicsById.has(entry.topicId)
       );
     });
-    const settings = await settingsForCopies(this.#deps, this.#link, followed);
+    const settings = await settingsForMirroredTopics(this.#deps, this.#link, followed);
     const described = await describeAtSource(source, followed);
     /**
      * Returns the source topic's timeline: an identifier that changes when a restore or failover
@@ -240,7 +245,7 @@ export class Coordinator {
         };
         await this.#alter(mirror, { case: 'follow', value });
       } catch (error) {
-        problems.push(`topic "${name}": ${problemOf(error)}`);
+        problems.push(`topic "${name}": ${problemTextOf(error)}`);
       }
     }
     return problems;
@@ -268,20 +273,20 @@ export class Coordinator {
    * Copies topics, schemas, ACLs and group offsets once, and counts the offsets that exist only at
    * the source. If a step fails, later steps still run, and its previous count is kept.
    */
-  async #refresh(mirror: MirrorEntry): Promise<void> {
+  async #syncWithSource(mirror: MirrorEntry): Promise<void> {
     const { image, groupOffsets, aclCopy, schemas } = this.#deps;
     const link = this.#link;
     const problems: string[] = [];
     const warnings: string[] = [];
-    const note = (error: unknown): void => void problems.push(problemOf(error));
-    const look = await this.#look().catch(note);
+    const note = (error: unknown): void => void problems.push(problemTextOf(error));
+    const look = await this.#readSourceMetadata().catch(note);
     if (!look) {
       this.#outcome = { ...this.#outcome, problems, warnings };
       return;
     }
     const { metadata, frozen } = look;
     warnings.push(
-      ...finding(
+      ...formatFinding(
         'these topics take no writes on either side, because a switch has frozen them; repeat it, or end it with --cancel',
         frozen,
       ),
@@ -294,7 +299,7 @@ export class Coordinator {
       for (const name of STANDBY_TOPICS.filter((one) => metadata.topics.has(one)))
         this.#deps.localState.create(name).catch((error: unknown) =>
           this.#deps.logger.warn('a failover would lack an internal topic; will retry', {
-            why: problemOf(error),
+            why: problemTextOf(error),
           }),
         );
       // Copy no group offsets for a topic that has diverged or was created again at the source:
@@ -302,8 +307,8 @@ export class Coordinator {
       const topics = this.#topics().filter(
         (one) =>
           followsSource(one) &&
-          whyUnusable(metadata.topics.get(one.name), one.sourceTopicId) === undefined &&
-          whyHalted(image(), link, one) === undefined,
+          unusableTopicReason(metadata.topics.get(one.name), one.sourceTopicId) === undefined &&
+          haltReason(image(), link, one) === undefined,
       );
       warnings.push(...((await groupOffsets.copy(link, topics).catch(note)) ?? []));
     }
@@ -312,14 +317,17 @@ export class Coordinator {
       ...last,
       problems,
       warnings,
-      waiting: (await waitingOffsets(image(), view).catch(note)) ?? last.waiting,
-      stranded: (await strandedOffsets(image(), view).catch(note)) ?? last.stranded,
+      waiting: (await countUnmirroredOffsets(image(), view).catch(note)) ?? last.waiting,
+      stranded: (await countStrandedOffsets(image(), view).catch(note)) ?? last.stranded,
       ...(await strandedGroups(image(), view, groupOffsets).catch(note)),
     };
   }
 
   /** Reads the source's metadata, and lists the mirrored topics that are frozen (closed to writes) there. */
-  async #look(): Promise<{ readonly metadata: SourceMetadata; readonly frozen: string[] }> {
+  async #readSourceMetadata(): Promise<{
+    readonly metadata: SourceMetadata;
+    readonly frozen: string[];
+  }> {
     const { source } = this.#link;
     const all = await source.metadata();
     const described = await describeAtSource(source, selectedTopics(this.#link, all));
@@ -327,7 +335,7 @@ export class Coordinator {
       ({ name, phase }) => phase === 'mirroring' && described?.get(name)?.isFrozen,
     );
     return {
-      metadata: withoutFollowers(this.#deps.image(), all, described),
+      metadata: withoutReverseMirrors(this.#deps.image(), all, described),
       frozen: frozen.map(({ name }) => name),
     };
   }
@@ -359,12 +367,12 @@ export class Coordinator {
     const notes = hasTimelines(image())
       ? await stateImport.apply(this.#link, await this.#keeper.finalState(topics), topics)
       : [];
-    const cut = { ...NO_CUT, isConsistent: true, timeMs: Math.floor(clock.wallMs()) };
+    const cut = { ...NO_TRUNCATION, isConsistent: true, timeMs: Math.floor(clock.wallMs()) };
     const drained = topics.map(({ topicId }, at) =>
       topicEnds({
         topicId,
         cut: hasTimelines(image())
-          ? { ...cut, notes: at === 0 ? abridged(notes, NOTES_MAX) : [] }
+          ? { ...cut, notes: at === 0 ? abridgedList(notes, OPERATOR_NOTES_MAX) : [] }
           : undefined,
       }),
     );
@@ -395,12 +403,16 @@ export class Coordinator {
       );
       return true;
     };
-    if (await cancels((topic) => whyHalted(this.#deps.image(), this.#link, topic)))
+    if (await cancels((topic) => haltReason(this.#deps.image(), this.#link, topic)))
       return undefined;
     const { topics: found } = await source.metadata(topics.map(({ name }) => name));
-    if (await cancels(({ name, sourceTopicId }) => whyUnusable(found.get(name), sourceTopicId)))
+    if (
+      await cancels(({ name, sourceTopicId }) =>
+        unusableTopicReason(found.get(name), sourceTopicId),
+      )
+    )
       return undefined;
-    const now = await boundsOf(source, [...found.values()], 'latest');
+    const now = await fetchSourceOffsets(source, [...found.values()], 'latest');
     const growth = ({ name, ends }: MirroredTopic): string | undefined =>
       now.get(name)?.join() === ends.join()
         ? undefined

@@ -1,23 +1,23 @@
 /** Helpers shared by the code that mirrors group offsets, schemas and ACLs. */
 import { ApiError } from '@relevo/base/errors';
-import { problemOf } from '@relevo/domain/passing-states';
-import type { Caller, CallerFor } from './broker-services.ts';
-import type { Link } from './link.ts';
+import { problemTextOf } from '@relevo/domain/passing-states';
+import type { Caller, MirrorCallerFactory } from './broker-services.ts';
+import type { MirrorLink } from './link.ts';
 
 const SHOWN_MAX = 10;
 
 /** The audit log shows a mirror's changes under this user. */
-export const callerOf = ({ name }: Link, callerFor: CallerFor): Caller =>
+export const mirrorCaller = ({ name }: MirrorLink, callerFor: MirrorCallerFactory): Caller =>
   callerFor({ user: `mirror:${name}`, roles: [], isAdmin: true, host: '' });
 
-export function abridged(texts: readonly string[], max: number = SHOWN_MAX): string[] {
+export function abridgedList(texts: readonly string[], max: number = SHOWN_MAX): string[] {
   const all = [...new Set(texts)].sort();
   return all.length > max ? [...all.slice(0, max), `and ${all.length - max} more`] : all;
 }
 
 /** Formats one message as "text: name, name, …". Returns an empty list if there are no names. */
-export const finding = (text: string, names: readonly string[], max?: number): string[] =>
-  names.length === 0 ? [] : [`${text}: ${abridged(names, max).join(', ')}`];
+export const formatFinding = (text: string, names: readonly string[], max?: number): string[] =>
+  names.length === 0 ? [] : [`${text}: ${abridgedList(names, max).join(', ')}`];
 
 export const chunksOf = <Item>(items: readonly Item[], size: number): Item[][] =>
   Array.from({ length: Math.ceil(items.length / size) }, (_, at) =>
@@ -49,7 +49,7 @@ export async function tryEach<Item>(
   const attempts = [...items].map((item) =>
     work(item).catch((error: unknown) => {
       if (!(error instanceof ApiError)) throw error;
-      failures.push(prefixOf(item) + problemOf(error));
+      failures.push(prefixOf(item) + problemTextOf(error));
     }),
   );
   await Promise.all(attempts);

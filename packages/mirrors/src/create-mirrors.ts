@@ -1,20 +1,20 @@
 /** Creates the broker's components that run mirrors and serve the admin operations on them. */
-import { AclCopy } from './acl-copy.ts';
-import type { AclCopyDeps } from './acl-copy.ts';
-import { GroupOffsets } from './group-offsets.ts';
-import type { GroupOffsetsDeps } from './group-offsets.ts';
-import { MetadataChanges } from './metadata-changes.ts';
+import { AclSync } from './acl-copy.ts';
+import type { AclSyncDeps } from './acl-copy.ts';
+import { GroupOffsetSync } from './group-offsets.ts';
+import type { GroupOffsetSyncDeps } from './group-offsets.ts';
+import { MirrorMetadataWriter } from './metadata-changes.ts';
 import { MirrorHost } from './mirror-host.ts';
 import type { MirrorHostDeps } from './mirror-host.ts';
-import { Mirrors } from './mirrors.ts';
-import type { MirrorsDeps } from './mirrors.ts';
-import { SourceMoments } from './moments/source-moments.ts';
-import type { SourceMomentsDeps } from './moments/source-moments.ts';
-import { SchemaCopy } from './schema-copy.ts';
-import type { SchemaCopyDeps } from './schema-copy.ts';
+import { MirrorAdmin } from './mirrors.ts';
+import type { MirrorAdminDeps } from './mirrors.ts';
+import { FailoverPointServer } from './moments/source-moments.ts';
+import type { FailoverPointServerDeps } from './moments/source-moments.ts';
+import { SchemaSync } from './schema-copy.ts';
+import type { SchemaSyncDeps } from './schema-copy.ts';
 import { StateImport } from './state/state-import.ts';
 
-export type { Mirrors, SourceMoments };
+export type { MirrorAdmin, FailoverPointServer };
 
 type Parts =
   | 'host'
@@ -25,17 +25,17 @@ type Parts =
   | 'stateImport'
   | 'sourceMoments';
 
-export type CreateMirrorsDeps = Omit<MirrorsDeps & MirrorHostDeps, Parts> &
-  GroupOffsetsDeps &
-  SchemaCopyDeps &
-  SourceMomentsDeps &
-  AclCopyDeps;
+export type CreateMirrorsDeps = Omit<MirrorAdminDeps & MirrorHostDeps, Parts> &
+  GroupOffsetSyncDeps &
+  SchemaSyncDeps &
+  FailoverPointServerDeps &
+  AclSyncDeps;
 
 export interface MirrorServices {
   /** The operations of administrators on mirrors. */
-  readonly mirrors: Mirrors;
+  readonly mirrors: MirrorAdmin;
   /** Serves consistent snapshots of this cluster's offsets to the remote clusters that mirror it. */
-  readonly sourceMoments: SourceMoments;
+  readonly sourceMoments: FailoverPointServer;
   /**
    * Runs the mirrors. The broker must serve its RPC routes, notify it of metadata changes, and stop
    * it.
@@ -46,16 +46,16 @@ export interface MirrorServices {
 export function createMirrors(given: CreateMirrorsDeps): MirrorServices {
   const deps = {
     ...given,
-    changes: new MetadataChanges(given),
-    groupOffsets: new GroupOffsets(given),
-    schemaCopy: new SchemaCopy(given),
+    changes: new MirrorMetadataWriter(given),
+    groupOffsets: new GroupOffsetSync(given),
+    schemaCopy: new SchemaSync(given),
     stateImport: new StateImport(given),
-    sourceMoments: new SourceMoments(given),
-    aclCopy: new AclCopy(given),
+    sourceMoments: new FailoverPointServer(given),
+    aclCopy: new AclSync(given),
   };
   const host = new MirrorHost(deps);
   return {
-    mirrors: new Mirrors({ ...deps, host }),
+    mirrors: new MirrorAdmin({ ...deps, host }),
     sourceMoments: deps.sourceMoments,
     component: host,
   };

@@ -5,17 +5,17 @@ import { sleep, sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import { isCompacted } from '@relevo/controller/settings/topic-config';
-import { passing } from '@relevo/domain/passing-states';
+import { markTransient } from '@relevo/domain/passing-states';
 import { isPaused } from './link.ts';
-import type { Link } from './link.ts';
-import { CopyStop, divergence } from './mirrored-run.ts';
+import type { MirrorLink } from './link.ts';
+import { CopyStop, divergenceMessage } from './mirrored-run.ts';
 import type { PartitionCopy } from './partition-copy.ts';
-import type { SchemaRounds } from './schema-rounds.ts';
-import { RECREATED, whyUnusable } from './source-topics.ts';
+import type { SchemaSyncScheduler } from './schema-rounds.ts';
+import { TOPIC_RECREATED_REASON, unusableTopicReason } from './source-topics.ts';
 import { SourceError } from './source/source.ts';
-import type { SourcePartition, SourcePosition, SourceRead } from './source/source.ts';
-import { makeStorable } from './storable-batches.ts';
-import type { StorableDeps } from './storable-batches.ts';
+import type { SourcePartition, SourcePosition, SourceFetchResult } from './source/source.ts';
+import { rewriteUnstorableBatches } from './storable-batches.ts';
+import type { BatchRewriteDeps } from './storable-batches.ts';
 
 const FETCH_BYTES_MAX = 8 * 2 ** 20;
 const FETCH_BYTES_MIN = 4 * 2 ** 10;
@@ -36,10 +36,10 @@ const STALE_END_MS = 2_000;
 const LOCATE_EVERY_MS = 5_000;
 const LOCATE_AGAIN_MS = 400;
 
-export interface FetcherDeps extends Pick<Ports, 'clock'>, StorableDeps {
+export interface MirrorFetcherDeps extends Pick<Ports, 'clock'>, BatchRewriteDeps {
   readonly image: () => ClusterImage;
   readonly copiedBytes: Counter;
-  readonly schemas: SchemaRounds;
+  readonly schemas: SchemaSyncScheduler;
 }
 
 interface Fetched {
@@ -65,9 +65,9 @@ interface Asked {
   readonly position: SourcePosition;
 }
 
-export class Fetcher {
-  readonly #link: Link;
-  readonly #deps: FetcherDeps;
+export class MirrorFetcher {
+  readonly #link: MirrorLink;
+  readonly #deps: MirrorFetcherDeps;
   /**
    * The partitions to fetch, in request order. A partition that gets records moves to the end,
    * because the source fills its response in this order.
@@ -78,9 +78,9 @@ export class Fetcher {
   #isLocating = false;
   #isMeasuring = false;
   /** The rate limit allows the next fetch at this time. */
-  #allowedMs = 0;
+  #nextFetchMs = 0;
 
-  constructor(link: Link, deps: FetcherDeps) {
+  constructor(link: MirrorLink, deps: MirrorFetcherDeps) {
     this.#link = link;
     this.#deps = deps;
   }
@@ -131,18 +131,18 @@ export class Fetcher {
       const locate = async (fetched: Fetched): Promise<void> => {
         const { held, topic: entry, checkpoint } = fetched.copy;
         const topic = topics.get(held.topic);
-        const why = whyUnusable(topic, entry?.sourceTopicId);
+        const why = unusableTopicReason(topic, entry?.sourceTopicId);
         const place = why === undefined ? topic?.partitions[held.number] : undefined;
         fetched.place = place !== undefined && place.leader >= 0 ? place : undefined;
         if (fetched.place !== undefined || checkpoint.stopReason !== '') return;
-        throw why === RECREATED
+        throw why === TOPIC_RECREATED_REASON
           ? new CopyStop(why)
-          : new SourceError(why ?? passing('it has no leader at the source'));
+          : new SourceError(why ?? markTransient('it has no leader at the source'));
       };
       await Promise.all(all.map((one) => one.copy.attempt(() => locate(one))));
       for (const leader of new Set(all.flatMap(({ place }) => place?.leader ?? [])))
         void this.#loop(leader);
-      if (!this.#isMeasuring) void this.#measure(all);
+      if (!this.#isMeasuring) void this.#refreshEndOffsets(all);
     } catch (error) {
       for (const { copy } of this.#all.values()) if (!copy.isChecked) copy.failed(error);
     }
@@ -154,7 +154,7 @@ export class Fetcher {
    * Asks the source for the end offsets of partitions that are not being fetched, because of a
    * pause, a limit or slow followers. Otherwise their reported lag would stand still.
    */
-  async #measure(all: readonly Fetched[]): Promise<void> {
+  async #refreshEndOffsets(all: readonly Fetched[]): Promise<void> {
     const nowMs = this.#deps.clock.wallMs();
     const isStale = (copy: PartitionCopy): boolean =>
       !this.#isActive(copy) || copy.progress.sourceSeenMs < nowMs - STALE_END_MS;
@@ -187,7 +187,7 @@ export class Fetcher {
         const from = fetched.awaitsSchemas ? undefined : fetched.copy.nextFetch();
         return from && fetched.place ? [{ fetched, position: { ...fetched.place, ...from } }] : [];
       });
-      const throttleMs = this.#allowedMs - clock.monotonicMs();
+      const throttleMs = this.#nextFetchMs - clock.monotonicMs();
       if (throttleMs > 0 || asked.length === 0) {
         await sleepOrYield(
           timers,
@@ -233,9 +233,9 @@ export class Fetcher {
         (sum, read) => sum + (read.kind === 'records' ? read.batches.length : 0),
         0,
       );
-      this.#allowedMs = Math.max(this.#allowedMs, beganMs) + (1000 * bytes) / rate;
+      this.#nextFetchMs = Math.max(this.#nextFetchMs, beganMs) + (1000 * bytes) / rate;
       copiedBytes.add(bytes);
-      await makeStorable(reads, this.#deps);
+      await rewriteUnstorableBatches(reads, this.#deps);
       const answers = asked
         .map((one, at) => ({ ...one, read: defined(reads[at], 'the answer for a partition') }))
         .filter(({ fetched: { copy } }) => this.#all.has(copy) && this.#isActive(copy));
@@ -257,7 +257,7 @@ export class Fetcher {
 
   async #take(
     { fetched, position }: Asked,
-    read: SourceRead,
+    read: SourceFetchResult,
     { askedMs, bytes }: { readonly askedMs: number; readonly bytes: number },
   ): Promise<void> {
     const { copy } = fetched;
@@ -271,7 +271,7 @@ export class Fetcher {
     if (read.kind === 'throttled' || isOutOfRange(read)) return;
     if (read.kind === 'diverging')
       throw new CopyStop(
-        divergence(Math.min(read.endOffset, position.offset - (copy.isComparing ? 0 : 1))),
+        divergenceMessage(Math.min(read.endOffset, position.offset - (copy.isComparing ? 0 : 1))),
       );
     if (read.kind === 'refused') {
       if (read.code === 'MESSAGE_TOO_LARGE') throw new CopyStop(read.message);
@@ -294,7 +294,7 @@ export class Fetcher {
       isCompacted(copy.settings),
     );
     const { problem } = copy;
-    await copy.take(read, { offset: position.offset, askedMs, limit });
+    await copy.appendFetched(read, { offset: position.offset, askedMs, limit });
     if (read.highWatermark <= limit) return;
     // `copy.take` may have cleared the partition's error message. Put it back if the records still
     // wait for their schemas, because the source's schema registry may still be failing.
@@ -351,5 +351,5 @@ export class Fetcher {
   }
 }
 
-const isOutOfRange = (read: SourceRead): boolean =>
+const isOutOfRange = (read: SourceFetchResult): boolean =>
   read.kind === 'refused' && read.code === 'OFFSET_OUT_OF_RANGE';

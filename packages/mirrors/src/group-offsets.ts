@@ -19,16 +19,16 @@ import { describeClusterRequest } from '@relevo/kafka-protocol/gen/describe-clus
 import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { OffsetCopy } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { LocalGroups, LocatedCoordinator } from './broker-services.ts';
-import { abridged, chunksOf, finding, groupBy, tryEach } from './copy-support.ts';
-import { isPlainName, unmatched } from './link.ts';
-import type { Findings, Link } from './link.ts';
+import { abridgedList, chunksOf, formatFinding, groupBy, tryEach } from './copy-support.ts';
+import { isLiteralName, unmatchedPatterns } from './link.ts';
+import type { MirrorFindings, MirrorLink } from './link.ts';
 import { deniedGroups, fetchOffsets, listGroups } from './source-groups.ts';
 import type { SourceGroup } from './source-groups.ts';
-import { SourceError, UnsupportedApi } from './source/source.ts';
-import { adoptionRoute } from './state/adoptions.ts';
-import { findGaps } from './state/gaps.ts';
-import { offsetEntries, readQueues, sourceKeyOf } from './state/inexact-state.ts';
-import { OffsetDeletions } from './state/offset-deletions.ts';
+import { SourceError, UnsupportedApiError } from './source/source.ts';
+import { importStateRoute } from './state/adoptions.ts';
+import { findStateLossWarnings } from './state/gaps.ts';
+import { offsetEntries, readShareGroupOffsets, sourceTopicKey } from './state/inexact-state.ts';
+import { OffsetDeletionDetector } from './state/offset-deletions.ts';
 import { StateImport } from './state/state-import.ts';
 import type { StateImportDeps } from './state/state-import.ts';
 
@@ -44,36 +44,36 @@ const CALL_CHARACTERS = 200_000;
 /** A made-up group name, to test whether the mirror's user has a right on all groups. */
 const ANY_GROUP = 'relevo-mirror-any-group';
 
-export interface GroupOffsetsDeps extends StateImportDeps {
+export interface GroupOffsetSyncDeps extends StateImportDeps {
   readonly groups: LocalGroups;
 }
 
-export class GroupOffsets {
-  readonly #deps: GroupOffsetsDeps;
+export class GroupOffsetSync {
+  readonly #deps: GroupOffsetSyncDeps;
   readonly #import: StateImport;
   /** For each mirror, by name: the detector of group offsets that were deleted in its source cluster. */
-  readonly #deletions = new Map<string, OffsetDeletions>();
+  readonly #deletions = new Map<string, OffsetDeletionDetector>();
 
-  constructor(deps: GroupOffsetsDeps) {
+  constructor(deps: GroupOffsetSyncDeps) {
     this.#deps = deps;
     this.#import = new StateImport(deps);
   }
 
-  deletionsOf({ name }: Link): OffsetDeletions {
-    const deletions = this.#deletions.get(name) ?? new OffsetDeletions();
+  deletionsOf({ name }: MirrorLink): OffsetDeletionDetector {
+    const deletions = this.#deletions.get(name) ?? new OffsetDeletionDetector();
     this.#deletions.set(name, deletions);
     return deletions;
   }
 
   /** Returns the selected groups that had offsets at the source lately. */
-  knownGroups(link: Link): string[] {
+  knownGroups(link: MirrorLink): string[] {
     return this.deletionsOf(link).groups.filter(link.selectsGroup);
   }
 
   routes(): Route[] {
     const { groups, freshness } = this.#deps;
     return [
-      adoptionRoute(this.#deps),
+      importStateRoute(this.#deps),
       route(methods.beginOffsetRound, async ({ partitions, ...round }) => {
         await Promise.all(partitions.map((partition) => groups.beginOffsetRound(partition, round)));
         return { name: round.mirror };
@@ -95,20 +95,20 @@ export class GroupOffsets {
    * Returns the source's groups with offsets in these topics, sorted. Rejects if the list may be
    * incomplete.
    */
-  async read(link: Link, topics: ReadonlySet<string>): Promise<SourceGroup[]> {
+  async read(link: MirrorLink, topics: ReadonlySet<string>): Promise<SourceGroup[]> {
     const failures: string[] = [];
     const found = await fetchOffsets(link, await listGroups(link, failures), failures, topics);
-    if (failures.length > 0) throw new SourceError(abridged(failures).join('; '));
+    if (failures.length > 0) throw new SourceError(abridgedList(failures).join('; '));
     return found;
   }
 
   /** Returns the offsets that a group has in this cluster, by the names of their partitions. */
-  async committedHere(group: string): Promise<Map<string, number>> {
+  async localCommittedOffsets(group: string): Promise<Map<string, number>> {
     const offsets = await this.#deps.groups.committedOffsets(group);
     return new Map(offsets.map((one) => [partitionName(one.topic, one.partition), one.offset]));
   }
 
-  async check(link: Link, topics: ReadonlySet<string>): Promise<Findings> {
+  async check(link: MirrorLink, topics: ReadonlySet<string>): Promise<MirrorFindings> {
     const failures: string[] = [];
     const listed = await listGroups(link, failures);
     const found = await fetchOffsets(link, listed, failures, topics);
@@ -120,18 +120,18 @@ export class GroupOffsets {
     );
     const names = listed.map(({ group }) => group);
     const warnings = [
-      ...finding(
+      ...formatFinding(
         'no group of the source matches these patterns',
-        unmatched(link.options.groups, names),
+        unmatchedPatterns(link.options.groups, names),
       ),
       ...(hasTimelines(this.#deps.image())
-        ? await findGaps(link, listed, topics).catch(asWarning)
-        : finding(
+        ? await findStateLossWarnings(link, listed, topics).catch(asWarning)
+        : formatFinding(
             'the state of share groups (queues) is not copied',
             listed.flatMap(({ group, isShare }) => (isShare ? group : [])),
           )),
       ...(await this.#import.compareSettings(link, topics).catch(asWarning)),
-      ...finding(
+      ...formatFinding(
         'these groups also exist here; keep their members here stopped, or they get no offsets from the source',
         found.flatMap(({ group }) => (here.has(group) ? group : [])),
       ),
@@ -151,7 +151,7 @@ export class GroupOffsets {
       )
       .catch((error: unknown) => {
         // Kafka has DescribeCluster only from 2.8 on.
-        if (error instanceof UnsupportedApi) return { clusterAuthorizedOperations: 0 };
+        if (error instanceof UnsupportedApiError) return { clusterAuthorizedOperations: 0 };
         throw error;
       });
     if ((rights & (1 << actionNumber('describe'))) === 0) {
@@ -165,14 +165,14 @@ export class GroupOffsets {
       warnings.push(
         `the mirror's user may not describe ${GROUPS_TOPIC}, so a promotion can miss groups whose coordinator is down`,
       );
-    return { warnings, blockers: abridged(failures) };
+    return { warnings, blockers: abridgedList(failures) };
   }
 
   /**
    * Copies the source's group offsets in these topics, and returns warnings. If some offsets fail,
    * it copies the others and then rejects. It also rejects if a newer call overtakes it.
    */
-  async copy(link: Link, topics: readonly MirroredTopic[]): Promise<string[]> {
+  async copy(link: MirrorLink, topics: readonly MirroredTopic[]): Promise<string[]> {
     const { groups, brokerCalls, random } = this.#deps;
     const followed = topics.filter(followsSource);
     if (followed.length === 0) return [];
@@ -202,7 +202,7 @@ export class GroupOffsets {
     const found = await fetchOffsets(link, listed, failures, namesOf(followed), final);
     const isComplete = failures.length === 0;
     const deleted = isComplete ? await this.#deleted(link, followed, found, fromMs) : [];
-    const all = await this.#copiesOf(link, followed, [...found, ...deleted], failures);
+    const all = await this.#toLocalCommits(link, followed, [...found, ...deleted], failures);
     await tryEach(
       groupBy(all, ({ group }) => places.get(group)?.brokerId),
       failures,
@@ -225,22 +225,24 @@ export class GroupOffsets {
       },
     );
     if (failures.length > 0)
-      throw new SourceError(`not all group offsets were copied: ${abridged(failures).join('; ')}`);
+      throw new SourceError(
+        `not all group offsets were copied: ${abridgedList(failures).join('; ')}`,
+      );
     if (final.size === 0) {
       const problems: string[] = [];
-      const { queues } = await readQueues(link, listed, problems, namesOf(followed));
+      const { queues } = await readShareGroupOffsets(link, listed, problems, namesOf(followed));
       if (problems.length === 0)
         warnings.push(
           ...(await this.#import.followQueues(link, followed, queues).catch(asWarning)),
         );
       warnings.push(...problems);
     }
-    return abridged(warnings);
+    return abridgedList(warnings);
   }
 
   /** Returns the group offsets that the source has deleted (not expired), with -1 as the offset value. */
   async #deleted(
-    link: Link,
+    link: MirrorLink,
     followed: readonly MirroredTopic[],
     found: readonly SourceGroup[],
     fromMs: number,
@@ -252,7 +254,7 @@ export class GroupOffsets {
     const final = followed.filter(({ phase }) => phase === 'promoting');
     const names = new Map(
       (final.length > 0 ? final : followed).map(({ name, sourceTopicId }) => [
-        sourceKeyOf(name, sourceTopicId),
+        sourceTopicKey(name, sourceTopicId),
         name,
       ]),
     );
@@ -282,8 +284,8 @@ export class GroupOffsets {
    * Skips topics that were re-created at the source and partitions whose mirroring has stopped,
    * because the same offset may mean different records in the two clusters.
    */
-  async #copiesOf(
-    link: Link,
+  async #toLocalCommits(
+    link: MirrorLink,
     followed: readonly MirroredTopic[],
     found: readonly SourceGroup[],
     failures: string[],
@@ -326,11 +328,11 @@ export class GroupOffsets {
  * Returns messages about consumer groups that the mirror should copy, but that its user may not
  * describe in the source cluster. `seen` is the number of groups that the user can see there.
  */
-async function missingRights(link: Link, seen: number): Promise<string[]> {
-  const names = [...link.options.groups.filter(isPlainName), ...(seen === 0 ? [ANY_GROUP] : [])];
+async function missingRights(link: MirrorLink, seen: number): Promise<string[]> {
+  const names = [...link.options.groups.filter(isLiteralName), ...(seen === 0 ? [ANY_GROUP] : [])];
   const denied = await deniedGroups(link, names.filter(link.selectsGroup));
   if (!denied.includes(ANY_GROUP))
-    return finding("the mirror's user may not describe these groups at the source", denied);
+    return formatFinding("the mirror's user may not describe these groups at the source", denied);
   return [
     "the mirror's user may describe no group of the source, so no offsets would follow: give it that right, name the groups with --groups, or use --exclude-groups '*'",
   ];
@@ -344,7 +346,7 @@ function entriesOf(
   topics: readonly MirroredTopic[],
 ): Entry<'offset'>[] {
   const ids = new Map(topics.map(({ name, sourceTopicId }) => [name, sourceTopicId]));
-  return offsetEntries(groups, (name) => sourceKeyOf(name, ids.get(name)));
+  return offsetEntries(groups, (name) => sourceTopicKey(name, ids.get(name)));
 }
 
 function asWarning(error: unknown): string[] {

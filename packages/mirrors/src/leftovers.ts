@@ -16,15 +16,15 @@ import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirror
 import { timelineOf } from '@relevo/controller/metadata/topic-image';
 import type { MirrorProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { DescribedTopic } from '@relevo/rpc/gen/cluster/mirror-source';
-import type { GroupOffsets, SourceGroup } from './group-offsets.ts';
-import type { Link } from './link.ts';
+import type { GroupOffsetSync, SourceGroup } from './group-offsets.ts';
+import type { MirrorLink } from './link.ts';
 import { describeAtSource } from './moments/ask-source.ts';
-import { boundsOf, selectedTopics } from './source-topics.ts';
+import { fetchSourceOffsets, selectedTopics } from './source-topics.ts';
 import type { SourceMetadata } from './source/source.ts';
 
 /** A mirror, its connection to the source cluster, and a snapshot of that cluster's metadata. */
 export interface SourceView {
-  readonly link: Link;
+  readonly link: MirrorLink;
   readonly mirror: MirrorEntry;
   readonly metadata: SourceMetadata;
 }
@@ -35,7 +35,7 @@ interface TopicOffsetCount {
 }
 
 /** Filters the source cluster's metadata: drops the topics that are themselves mirrors of this cluster's. */
-export function withoutFollowers(
+export function withoutReverseMirrors(
   image: ClusterImage,
   metadata: SourceMetadata,
   described: ReadonlyMap<string, DescribedTopic> | undefined,
@@ -45,9 +45,9 @@ export function withoutFollowers(
 }
 
 /** Throws if the two clusters have swapped roles, so that the former source now mirrors one of these topics. */
-export async function checkNoFollowers(
+export async function checkNoReverseMirrors(
   image: ClusterImage,
-  link: Link,
+  link: MirrorLink,
   entries: readonly MirroredTopic[],
 ): Promise<void> {
   const promoted = entries.filter(({ phase }) => phase === 'promoted');
@@ -72,7 +72,7 @@ function isFollower(image: ClusterImage, topic: DescribedTopic | undefined): boo
  * Counts the offsets in source partitions that the mirror has not created in this cluster yet, for
  * example because it is paused. These offsets are part of the mirror's lag.
  */
-export async function waitingOffsets(
+export async function countUnmirroredOffsets(
   image: ClusterImage,
   { link, mirror, metadata }: SourceView,
 ): Promise<TopicOffsetCount[]> {
@@ -87,8 +87,8 @@ export async function waitingOffsets(
     if (copy === undefined || !followsSource(entry) || entry.sourceTopicId !== topic.id) return [];
     return { ...topic, partitions: topic.partitions.slice(copy.partitions.length) };
   });
-  const starts = await boundsOf(link.source, missing, 'earliest');
-  const ends = await boundsOf(link.source, missing, 'latest');
+  const starts = await fetchSourceOffsets(link.source, missing, 'earliest');
+  const ends = await fetchSourceOffsets(link.source, missing, 'latest');
   return countsAbove(ends, (topic, index) => starts.get(topic)?.[index] ?? 0);
 }
 
@@ -97,7 +97,7 @@ export async function waitingOffsets(
  * the mirrored topic ended the copying. This includes partitions and topics that were created at
  * the source afterwards.
  */
-export async function strandedOffsets(
+export async function countStrandedOffsets(
   image: ClusterImage,
   { link, mirror, metadata }: SourceView,
 ): Promise<TopicOffsetCount[]> {
@@ -107,7 +107,7 @@ export async function strandedOffsets(
       ? entries.get(name)?.phase === 'promoted'
       : mirror.isClosed && !name.startsWith(STRANDED_PREFIX),
   );
-  return countsAbove(await boundsOf(link.source, left, 'latest'), (topic, partition) => {
+  return countsAbove(await fetchSourceOffsets(link.source, left, 'latest'), (topic, partition) => {
     const entry = entries.get(topic);
     return entry && entry.sourceTopicId === metadata.topics.get(topic)?.id
       ? checkpointOf(image, entry.topicId, partition).finalOffset
@@ -122,7 +122,7 @@ export async function strandedOffsets(
 export async function strandedGroups(
   image: ClusterImage,
   { link, mirror, metadata }: SourceView,
-  groupOffsets: GroupOffsets,
+  groupOffsets: GroupOffsetSync,
 ): Promise<Pick<MirrorProgress, 'strandedGroups' | 'lingeringGroups'>> {
   const promoted = entriesOf(image, mirror);
   for (const { name, topicId, sourceTopicId, phase } of promoted.values()) {
@@ -132,7 +132,7 @@ export async function strandedGroups(
   const [stranded, lingering]: [string[], string[]] = [[], []];
   const judge = async ({ group, hasMembers, offsets }: SourceGroup): Promise<void> => {
     if (!offsets.some(({ topic }) => promoted.has(topic))) return;
-    const here = await groupOffsets.committedHere(group);
+    const here = await groupOffsets.localCommittedOffsets(group);
     // Ignore a group with no members at the source and no offsets in this cluster. It may belong to
     // a tool that nobody will migrate.
     if (here.size === 0 && !hasMembers) return;
@@ -146,7 +146,7 @@ export async function strandedGroups(
     }
     if (repeats > 0)
       stranded.push(
-        `group "${group}" is ${offsetsText(repeats)} further in promoted topics at the source, and repeats those records here: ` +
+        `group "${group}" is ${formatOffsetCount(repeats)} further in promoted topics at the source, and repeats those records here: ` +
           'stop its consumers there, and use "relevo group reset-offsets" here',
       );
     // Warn about members left at the source only if all the group's offsets are in promoted topics.
@@ -161,10 +161,10 @@ export async function strandedGroups(
   return { strandedGroups: stranded, lingeringGroups: lingering };
 }
 
-export const offsetsText = (count: number): string =>
+export const formatOffsetCount = (count: number): string =>
   `${count} ${count === 1 ? 'offset' : 'offsets'}`;
 
-export const totalOf = (counts: readonly TopicOffsetCount[]): number =>
+export const totalOffsetCount = (counts: readonly TopicOffsetCount[]): number =>
   counts.reduce((sum, { count }) => sum + count, 0);
 
 const entriesOf = (image: ClusterImage, { name }: MirrorEntry): Map<string, MirroredTopic> =>

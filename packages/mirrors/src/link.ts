@@ -1,4 +1,4 @@
-/** A `Link` combines a mirror's settings with a client for the cluster that it copies from. */
+/** A `MirrorLink` combines a mirror's settings with a client for the cluster that it copies from. */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
@@ -12,9 +12,9 @@ import type {
   MirrorOptions,
   MirrorRegistry,
 } from '@relevo/rpc/gen/client/mirrors';
-import { encodeDefinition } from './mirror-definitions.ts';
+import { encodeMirrorDefinition } from './mirror-definitions.ts';
 import { KafkaSource, checkSource } from './source/kafka-source.ts';
-import type { Source } from './source/source.ts';
+import type { SourceCluster } from './source/source.ts';
 
 /**
  * Limit for an encoded mirror definition, including its certificates. Java's default trust store
@@ -27,52 +27,52 @@ const REFRESH_MIN_MS = 100;
 const RATE_MIN = 1024;
 const REMEMBERED_NAMES_MAX = 100_000;
 
-export type Selection = (name: string) => boolean;
+export type NameSelector = (name: string) => boolean;
 
-export interface Link {
+export interface MirrorLink {
   readonly name: string;
-  readonly source: Source;
+  readonly source: SourceCluster;
   readonly registry: MirrorRegistry | undefined;
   readonly options: MirrorOptions;
-  readonly selectsTopic: Selection;
-  readonly selectsGroup: Selection;
-  readonly followsLogStart: Selection;
+  readonly selectsTopic: NameSelector;
+  readonly selectsGroup: NameSelector;
+  readonly followsLogStart: NameSelector;
 }
 
 /**
  * The result of validating a mirror against its source, as shown in `MirrorPlan`. Blockers prevent
  * the requested change, and warnings do not.
  */
-export interface Findings {
+export interface MirrorFindings {
   readonly warnings: readonly string[];
   readonly blockers: readonly string[];
 }
 
 /**
- * Creates a `Link`: a mirror's definition together with a client for its source cluster. The caller
+ * Creates a `MirrorLink`: a mirror's definition together with a client for its source cluster. The caller
  * must close the link's `source`.
  */
-export function openLink(
+export function openMirrorLink(
   { name, sourceClusterId }: { readonly name: string; readonly sourceClusterId?: string },
   { source = mirrorSource(), registry, options = mirrorOptions() }: MirrorDefinition,
   deps: Ports,
-): Link {
+): MirrorLink {
   const { topics, excludedTopics, groups, excludedGroups, followLogStart } = options;
   return {
     name,
     registry,
     options,
-    selectsTopic: selectionOf(topics, excludedTopics),
-    selectsGroup: selectionOf(groups.length === 0 ? ['*'] : groups, excludedGroups),
-    followsLogStart: selectionOf([...followLogStart, OWN_REPARTITION_TOPICS]),
+    selectsTopic: nameSelector(topics, excludedTopics),
+    selectsGroup: nameSelector(groups.length === 0 ? ['*'] : groups, excludedGroups),
+    followsLogStart: nameSelector([...followLogStart, OWN_REPARTITION_TOPICS]),
     source: new KafkaSource(source, deps, sourceClusterId),
   };
 }
 
 /**
- * Throws INVALID_REQUEST for an invalid definition. Its name patterns are checked by `openLink`.
+ * Throws INVALID_REQUEST for an invalid definition. Its name patterns are checked by `openMirrorLink`.
  */
-export function checkDefinition(definition: MirrorDefinition): void {
+export function checkMirrorDefinition(definition: MirrorDefinition): void {
   const { source = mirrorSource(), registry, options = mirrorOptions() } = definition;
   const { topics, bytesPerSecond, refreshMs, replicationFactor } = options;
   const check = (isValid: boolean, message: string): void => {
@@ -94,16 +94,16 @@ export function checkDefinition(definition: MirrorDefinition): void {
   );
   check(replicationFactor >= 0, 'the replication factor is at least 1');
   check(
-    encodeDefinition(definition).length <= DEFINITION_BYTES_MAX,
+    encodeMirrorDefinition(definition).length <= DEFINITION_BYTES_MAX,
     `certificates and patterns have at most ${DEFINITION_BYTES_MAX} bytes together`,
   );
 }
 
 /** Returns the live broker with the lowest id, which coordinates all mirrors. */
-export const coordinatorOf = (image: ClusterImage): BrokerId | undefined =>
+export const mirrorCoordinatorId = (image: ClusterImage): BrokerId | undefined =>
   [...image.brokers.keys()].sort((a, b) => a - b).find((id) => isEligible(image, id));
 
-export const isPaused = ({ mirrors }: ClusterImage, link: Link, topic: string): boolean =>
+export const isPaused = ({ mirrors }: ClusterImage, link: MirrorLink, topic: string): boolean =>
   mirrors.get(link.name)?.isPaused !== false || !link.selectsTopic(topic);
 
 export const stopReasonOf = (image: ClusterImage, { topicId }: MirroredTopic): string | undefined =>
@@ -114,9 +114,9 @@ export const resyncAdvice = (mirror: string, stopReason: string): string =>
   `${stopReason}; "relevo mirror resync ${mirror}" copies the topic again`;
 
 /** Returns why the mirroring of a topic is stopped or paused, or undefined if it is running. */
-export function whyHalted(
+export function haltReason(
   image: ClusterImage,
-  link: Link,
+  link: MirrorLink,
   topic: MirroredTopic,
 ): string | undefined {
   const reason = stopReasonOf(image, topic);
@@ -127,16 +127,16 @@ export function whyHalted(
 }
 
 /** Whether a pattern is a literal name, not a regular expression. Its dots match only dots. */
-export const isPlainName = (pattern: string): boolean => /^[\w.-]+$/.test(pattern);
+export const isLiteralName = (pattern: string): boolean => /^[\w.-]+$/.test(pattern);
 
 /**
  * Returns a test for names that match an included pattern and no excluded one. The test caches its
  * results, because each fetch asks again. Throws INVALID_REQUEST for an invalid pattern.
  */
-export function selectionOf(
+export function nameSelector(
   included: readonly string[],
   excluded: readonly string[] = [],
-): Selection {
+): NameSelector {
   const [includes, excludes] = [included.map(matcherOf), excluded.map(matcherOf)];
   const answers = new Map<string, boolean>();
   return (name) => {
@@ -149,12 +149,14 @@ export function selectionOf(
 }
 
 /** Returns the patterns that match none of the names, and so may be misspelt. */
-export const unmatched = (patterns: readonly string[], names: readonly string[]): string[] =>
-  patterns.filter((pattern) => !names.some(matcherOf(pattern)));
+export const unmatchedPatterns = (
+  patterns: readonly string[],
+  names: readonly string[],
+): string[] => patterns.filter((pattern) => !names.some(matcherOf(pattern)));
 
-function matcherOf(pattern: string): Selection {
+function matcherOf(pattern: string): NameSelector {
   if (pattern === '*') return () => true;
-  if (isPlainName(pattern)) return (name) => name === pattern;
+  if (isLiteralName(pattern)) return (name) => name === pattern;
   try {
     const compiled = new TopicPatterns().compile(pattern);
     return (name) => compiled.matcher(name).matches();

@@ -9,11 +9,11 @@ import { hasSubject, mirrorOf, settingsOf, subjectNames } from '@relevo/controll
 import { lastRestoreOf } from '@relevo/controller/metadata/topic-image';
 import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
 import type { Entry } from '@relevo/coordination/carried/entries';
-import { STRANDED_PREFIX, originOfSaved } from '@relevo/domain/saved-topics';
+import { STRANDED_PREFIX, originOfStrandedTopic } from '@relevo/domain/saved-topics';
 import type { LocalGroups } from './broker-services.ts';
-import type { Link } from './link.ts';
+import type { MirrorLink } from './link.ts';
 import { isPattern } from './offered-rules.ts';
-import type { LocalState } from './state/adoptions.ts';
+import type { LocalCoordinators } from './state/adoptions.ts';
 
 /** Share group settings that queue workers set by themselves. They do not mean that a user configured the group. */
 const WORKER_DEFAULTS = new Map([
@@ -21,13 +21,13 @@ const WORKER_DEFAULTS = new Map([
   ['share.isolation.level', 'read_committed'],
 ]);
 
-export interface LivingHereDeps {
+export interface LocalResourcesDeps {
   readonly image: () => ClusterImage;
-  readonly localState: LocalState;
+  readonly localState: LocalCoordinators;
 }
 
 /** The topics that this mirror has not copied. */
-export const ownTopics = (image: ClusterImage, mirror: string): string[] =>
+export const unmirroredTopics = (image: ClusterImage, mirror: string): string[] =>
   [...image.topicsByName.values()].flatMap(({ id, name, internal }) =>
     internal || image.mirroredTopics.get(id)?.mirror === mirror || isSaved(image, mirror, name)
       ? []
@@ -36,7 +36,7 @@ export const ownTopics = (image: ClusterImage, mirror: string): string[] =>
 
 /** Whether a topic holds records that a failover or rejoin has saved from one of this mirror's topics. */
 function isSaved(image: ClusterImage, mirror: string, topic = ''): boolean {
-  const origin = image.topicsByName.get(originOfSaved(topic) ?? '');
+  const origin = image.topicsByName.get(originOfStrandedTopic(topic) ?? '');
   return origin !== undefined && image.mirroredTopics.get(origin.id)?.mirror === mirror;
 }
 
@@ -44,20 +44,20 @@ function isSaved(image: ClusterImage, mirror: string, topic = ''): boolean {
  * Lists the schema subjects that belong to this cluster rather than to the mirror. That includes
  * `TOPIC-key` and `TOPIC-value` for each local topic, even if those subjects do not exist yet.
  */
-export const ownSubjects = (image: ClusterImage, mirror: string): string[] => [
+export const unmirroredSubjects = (image: ClusterImage, mirror: string): string[] => [
   ...subjectNames(image).filter(
     (subject) =>
       mirrorOf(image, subject) !== mirror &&
       !isSaved(image, mirror, topicOfSubject(image, subject)),
   ),
-  ...ownTopics(image, mirror).flatMap((topic) => subjectsOfTopic(image, topic)),
+  ...unmirroredTopics(image, mirror).flatMap((topic) => subjectsOfTopic(image, topic)),
 ];
 
 export const subjectsOfTopic = (image: ClusterImage, topic: string): string[] =>
   [`${topic}-key`, `${topic}-value`].flatMap((one) => [one, subjectInTopic(image, topic, one)]);
 
 /** What belongs to the teams with which a mirror shares this cluster. A standby of a whole cluster has no such teams. */
-export interface OtherTeams {
+export interface OtherTeamsResources {
   /** The mirror's topics, including those that it is about to copy. */
   readonly mirrored: ReadonlySet<string>;
   /** All other topics, except saved records and what further mirrors are copying from the same source. */
@@ -71,11 +71,11 @@ export interface OtherTeams {
   readonly ownsSubject: (subject: string) => boolean;
 }
 
-export async function otherTeams(
+export async function otherTeamsResources(
   image: ClusterImage,
-  { name: mirror, source }: Link,
+  { name: mirror, source }: MirrorLink,
   planned: Iterable<string> = [],
-): Promise<OtherTeams> {
+): Promise<OtherTeamsResources> {
   const sourceOf = (name = ''): string | undefined => image.mirrors.get(name)?.sourceClusterId;
   const sourceId = sourceOf(mirror) ?? (await source.metadata([])).clusterId;
   const [mirrored, topics] = [new Set(planned), new Set<string>()];
@@ -114,7 +114,7 @@ export const coversTopic = (rule: Acl, topics: ReadonlySet<string>): boolean =>
 
 /** The names of the topics that a group or queue reads in this cluster. */
 export async function topicsOfGroup(
-  deps: LivingHereDeps & { readonly groups: LocalGroups },
+  deps: LocalResourcesDeps & { readonly groups: LocalGroups },
   group: string,
 ): Promise<string[]> {
   const ofQueue = await topicsOfQueue(deps, group);
@@ -128,8 +128,8 @@ export async function topicsOfGroup(
  * settings here. The second reason does not apply if it reads a once writable topic that is now a
  * mirror.
  */
-export async function keepsSettings(
-  deps: LivingHereDeps,
+export async function keepsLocalSettings(
+  deps: LocalResourcesDeps,
   mirror: string,
   { group, settings }: Entry<'settings'>,
 ): Promise<boolean> {
@@ -147,7 +147,7 @@ export async function keepsSettings(
 }
 
 const topicsOfQueue = async (
-  { image, localState }: LivingHereDeps,
+  { image, localState }: LocalResourcesDeps,
   group: string,
 ): Promise<LiveTopic[]> =>
   (await localState.topicsOfQueue(group)).flatMap((id) => image().topicsById.get(uuid(id)) ?? []);

@@ -6,25 +6,25 @@ import { ApiError } from '@relevo/base/errors';
 import { Semaphore } from '@relevo/base/semaphore';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { CheckpointProposal, MirrorChange } from '@relevo/controller/mirrors/mirror-changes';
-import type { Caller, Controller, ImageWaits } from './broker-services.ts';
+import type { Caller, MirrorControllerCalls, ImageWaits } from './broker-services.ts';
 
 const REQUEST_PROPOSALS_MAX = 500;
 
-export interface MetadataChangesDeps {
+export interface MirrorMetadataWriterDeps {
   readonly image: () => ClusterImage;
-  readonly controller: Controller;
+  readonly controller: MirrorControllerCalls;
   readonly admin: ImageWaits;
 }
 
-export class MetadataChanges {
-  readonly #deps: MetadataChangesDeps;
+export class MirrorMetadataWriter {
+  readonly #deps: MirrorMetadataWriterDeps;
   readonly #turns = new Semaphore(1);
   /**
    * The next batch of partition checkpoints for the controller. More are added until it is sent.
    */
   #next: { readonly proposals: CheckpointProposal[]; readonly sent: Promise<void> } | undefined;
 
-  constructor(deps: MetadataChangesDeps) {
+  constructor(deps: MirrorMetadataWriterDeps) {
     this.#deps = deps;
   }
 

@@ -7,13 +7,17 @@ import type { MirrorEntry } from '@relevo/controller/parts/mirrors';
 import { MirrorDefinitionCodec } from '@relevo/rpc/gen/client/mirrors';
 import type { MirrorDefinition, MirrorTls } from '@relevo/rpc/gen/client/mirrors';
 
-export const definitionOf = ({ definition }: MirrorEntry): MirrorDefinition =>
+export const decodeMirrorDefinition = ({ definition }: MirrorEntry): MirrorDefinition =>
   MirrorDefinitionCodec.decode(definition);
 
-export const encodeDefinition = (definition: MirrorDefinition): Uint8Array =>
+export const encodeMirrorDefinition = (definition: MirrorDefinition): Uint8Array =>
   Uint8Array.from(MirrorDefinitionCodec.encode(definition));
 
-export const redacted = ({ source, registry, options }: MirrorDefinition): MirrorDefinition => ({
+export const redactedDefinition = ({
+  source,
+  registry,
+  options,
+}: MirrorDefinition): MirrorDefinition => ({
   source: source && {
     ...withoutKey(source, source.password + source.awsSessionToken),
     password: '',
@@ -28,7 +32,10 @@ export const redactedMirrors = ({ mirrors }: ClusterImage): ClusterImage['mirror
   new Map(
     [...mirrors].map(([name, one]) => [
       name,
-      { ...one, definition: encodeDefinition(redacted(definitionOf(one))) },
+      {
+        ...one,
+        definition: encodeMirrorDefinition(redactedDefinition(decodeMirrorDefinition(one))),
+      },
     ]),
   );
 

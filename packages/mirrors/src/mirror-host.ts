@@ -8,11 +8,11 @@ import { route } from '@relevo/base/ports';
 import type { Route, TimerHandle } from '@relevo/base/ports';
 import { mirrorNamed } from '@relevo/controller/mirrors/mirror-rules';
 import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
-import type { HeldPartition } from '@relevo/replicas/partition-io';
+import type { HostedPartition } from '@relevo/replicas/partition-io';
 import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
-import { saveRoute } from './handover/stranded-records.ts';
-import { measureMirrors } from './mirror-metrics.ts';
-import type { SourceMoments } from './moments/source-moments.ts';
+import { saveStrandedRoute } from './handover/stranded-records.ts';
+import { registerMirrorMetrics } from './mirror-metrics.ts';
+import type { FailoverPointServer } from './moments/source-moments.ts';
 import { PartitionCopy } from './partition-copy.ts';
 import type { PartitionCopyDeps } from './partition-copy.ts';
 import { RunningMirror } from './running-mirror.ts';
@@ -25,19 +25,19 @@ import type { RunningMirrorDeps } from './running-mirror.ts';
 const TICK_MS = { min: 100, perPartition: 0.25, max: 1_000 };
 
 export type MirrorHostDeps = RunningMirrorDeps &
-  PartitionCopyDeps & { readonly sourceMoments: SourceMoments };
+  PartitionCopyDeps & { readonly sourceMoments: FailoverPointServer };
 
 export class MirrorHost {
   readonly name = 'mirrors';
   readonly #deps: MirrorHostDeps;
-  readonly #copies = new Map<HeldPartition, PartitionCopy>();
+  readonly #copies = new Map<HostedPartition, PartitionCopy>();
   readonly #mirrors = new Map<string, RunningMirror>();
   #timer: TimerHandle | undefined;
   #isStopped = false;
 
   constructor(deps: MirrorHostDeps) {
     this.#deps = deps;
-    measureMirrors(deps, this.#mirrors);
+    registerMirrorMetrics(deps, this.#mirrors);
     deps.partitions.watch({
       led: (held, leaderEpoch) => {
         if (readOnlyTopic(deps.image(), held.topicId) === undefined) return;
@@ -52,7 +52,7 @@ export class MirrorHost {
     return [
       ...this.#deps.groupOffsets.routes(),
       ...this.#deps.sourceMoments.routes(),
-      saveRoute(this.#deps.partitions),
+      saveStrandedRoute(this.#deps.partitions),
       route(methods.getMirrorProgress, async ({ name }) => this.running(name).progress()),
       route(methods.copySchemas, async ({ name }) => {
         const mirror = this.running(name);

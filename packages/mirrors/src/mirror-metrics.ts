@@ -3,11 +3,11 @@
  */
 import type { Ports } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import { totalOf } from './leftovers.ts';
+import { totalOffsetCount } from './leftovers.ts';
 import { isPaused } from './link.ts';
 import type { RunningMirror } from './running-mirror.ts';
 
-export function measureMirrors(
+export function registerMirrorMetrics(
   {
     metrics,
     clock,
@@ -25,7 +25,7 @@ export function measureMirrors(
   measure(
     'relevo_mirror_lag_offsets',
     'Offsets of the source that the partitions led here still lack; one broker adds the partitions without a copy.',
-    ({ lag, outcome }) => lag + totalOf(outcome?.waiting ?? []),
+    ({ lag, outcome }) => lag + totalOffsetCount(outcome?.waiting ?? []),
   );
   measure(
     'relevo_mirror_copied_bytes_total',
@@ -75,7 +75,7 @@ export function measureMirrors(
   measure(
     'relevo_mirror_stranded_offsets',
     'Offsets that the source has beyond the promoted copies; 0 except on one broker.',
-    ({ outcome }) => totalOf(outcome?.stranded ?? []),
+    ({ outcome }) => totalOffsetCount(outcome?.stranded ?? []),
   );
   measure(
     'relevo_mirror_stranded_groups',

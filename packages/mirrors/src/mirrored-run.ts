@@ -39,7 +39,7 @@ export class CopyStop extends Error {
 
 type RunDeps = Pick<Ports, 'clock' | 'crc32c'>;
 
-export class MirroredRun {
+export class MirroredAppend {
   /**
    * The source's leader epochs for these batches. A gap in the offsets has the epoch of the batch
    * after it.
@@ -146,7 +146,7 @@ export class MirroredRun {
       const { sizeInBytes, baseOffset, recordCount } = header;
       if (sizeInBytes > BATCH_BYTES_MAX)
         return unfit(`has ${sizeInBytes} bytes, and the limit is ${BATCH_BYTES_MAX}`);
-      return baseOffset < this.#end && recordCount > 0 ? divergence(baseOffset) : header;
+      return baseOffset < this.#end && recordCount > 0 ? divergenceMessage(baseOffset) : header;
     } catch (error) {
       if (error instanceof BatchError && error.code === 'BAD_TIMESTAMP')
         return unfit(`has timestamps that are not in milliseconds (${error.message})`);
@@ -156,7 +156,7 @@ export class MirroredRun {
   }
 }
 
-export const divergence = (offset: number): string =>
+export const divergenceMessage = (offset: number): string =>
   `the source has diverged: it has lost or replaced records that were copied, at least from offset ${offset} on`;
 
 /**

@@ -6,7 +6,7 @@ import { sleep } from '@relevo/base/sleep';
 import { hasTimelines } from '@relevo/controller/cluster/features';
 import type { MirrorChange } from '@relevo/controller/mirrors/mirror-changes';
 import { checkNewMirror } from '@relevo/controller/mirrors/mirror-commands';
-import { NO_CUT } from '@relevo/controller/mirrors/mirror-moments';
+import { NO_TRUNCATION } from '@relevo/controller/mirrors/mirror-moments';
 import {
   checkHasMirrors,
   checkHasTimelines,
@@ -14,32 +14,32 @@ import {
 } from '@relevo/controller/mirrors/mirror-rules';
 import { awaitsRewind, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
-import { waitOut } from '@relevo/domain/passing-states';
+import { retryWhileTransient } from '@relevo/domain/passing-states';
 import type * as api from '@relevo/rpc/gen/client/mirrors';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { Access, Caller, ImageWaits, MetadataFreshness } from './broker-services.ts';
-import { freeze, planSwitch, prepareThaw } from './handover/planned-switch.ts';
+import { freezeSourceTopics, planSwitchover, prepareUnfreeze } from './handover/planned-switch.ts';
 import { planRejoin } from './handover/rejoin-plan.ts';
-import { savedTopicFor } from './handover/stranded-records.ts';
-import { checkNoFollowers } from './leftovers.ts';
+import { strandedTopicName } from './handover/stranded-records.ts';
+import { checkNoReverseMirrors } from './leftovers.ts';
 import {
-  checkDefinition,
-  openLink,
-  selectionOf,
+  checkMirrorDefinition,
+  openMirrorLink,
+  nameSelector,
   stopReasonOf,
-  unmatched,
-  whyHalted,
+  unmatchedPatterns,
+  haltReason,
 } from './link.ts';
-import { definitionOf, encodeDefinition } from './mirror-definitions.ts';
+import { decodeMirrorDefinition, encodeMirrorDefinition } from './mirror-definitions.ts';
 import type { MirrorHost } from './mirror-host.ts';
-import { checkNoBlockers, planDefinition, planPromotion } from './plans.ts';
-import type { PlansDeps } from './plans.ts';
-import { boundsOf, selectedTopics, whyUnusable } from './source-topics.ts';
+import { checkNoBlockers, planMirrorDefinition, planPromotion } from './plans.ts';
+import type { MirrorPlansDeps } from './plans.ts';
+import { fetchSourceOffsets, selectedTopics, unusableTopicReason } from './source-topics.ts';
 import { SourceError } from './source/source.ts';
 import type { SourceMetadata } from './source/source.ts';
-import { statusOf } from './status.ts';
-import { verifyTopics } from './verify.ts';
-import type { VerifyDeps } from './verify.ts';
+import { mirrorStatus } from './status.ts';
+import { verifyMirroredTopics } from './verify.ts';
+import type { MirrorVerifyDeps } from './verify.ts';
 
 const QUIET_MS = 3_000;
 const QUIET_MAX_MS = 60_000;
@@ -56,8 +56,8 @@ const NO_DEFINITION: api.MirrorDefinition = {
   options: undefined,
 };
 
-export type MirrorsDeps = PlansDeps &
-  VerifyDeps & {
+export type MirrorAdminDeps = MirrorPlansDeps &
+  MirrorVerifyDeps & {
     readonly access: Access;
     readonly admin: ImageWaits;
     readonly freshness: MetadataFreshness;
@@ -69,26 +69,30 @@ interface Probe {
   readonly gone: readonly MirroredTopic[];
 }
 
-export class Mirrors {
-  readonly #deps: MirrorsDeps;
+export class MirrorAdmin {
+  readonly #deps: MirrorAdminDeps;
 
-  constructor(deps: MirrorsDeps) {
+  constructor(deps: MirrorAdminDeps) {
     this.#deps = deps;
   }
 
   async create(caller: Caller, request: api.CreateMirrorRequest): Promise<api.MirrorPlan> {
     const { name, definition = NO_DEFINITION, validateOnly } = request;
-    await this.#checkManages(caller);
+    await this.#authorizeManagement(caller);
     const existing = this.#deps.image().mirrors.get(name)?.definition;
     // Succeed if an identical mirror exists: the client may be retrying after a lost response.
-    if (!validateOnly && existing && bytesEqual(existing, encodeDefinition(definition)))
+    if (!validateOnly && existing && bytesEqual(existing, encodeMirrorDefinition(definition)))
       return NO_PLAN;
     checkNewMirror(this.#deps.image(), name);
-    checkDefinition(definition);
-    const { plan, sourceClusterId } = await this.#plan({ name }, definition, planDefinition);
+    checkMirrorDefinition(definition);
+    const { plan, sourceClusterId } = await this.#plan({ name }, definition, planMirrorDefinition);
     if (validateOnly) return plan;
     checkNoBlockers(plan);
-    const value = { sourceClusterId, definition: encodeDefinition(definition), isPaused: false };
+    const value = {
+      sourceClusterId,
+      definition: encodeMirrorDefinition(definition),
+      isPaused: false,
+    };
     await this.#change(caller, { name, changeId: '' }, { case: 'update', value }, [
       'createMirror',
       audited(definition),
@@ -100,25 +104,25 @@ export class Mirrors {
   async alter(caller: Caller, request: api.AlterMirrorRequest): Promise<api.MirrorPlan> {
     const mirror = await this.#managed(caller, request.name);
     const { definition: given = NO_DEFINITION, isPaused = mirror.isPaused } = request;
-    const stored = definitionOf(mirror);
+    const stored = decodeMirrorDefinition(mirror);
     const definition = altered(stored, given);
     const isOnlyPaused = isPaused && !given.source && !given.registry && !given.options;
-    if (!isOnlyPaused) checkDefinition(definition);
+    if (!isOnlyPaused) checkMirrorDefinition(definition);
     // Skip the validation against the source cluster if only the rate limit or the refresh interval
     // changes. Pausing or slowing a mirror must work even if the source is overloaded.
     const scopeOf = (one: api.MirrorDefinition): string =>
-      encodeDefinition({
+      encodeMirrorDefinition({
         ...one,
         options: one.options && { ...one.options, bytesPerSecond: 0, refreshMs: 0 },
       }).join();
     const plan =
       scopeOf(definition) === scopeOf(stored)
         ? NO_PLAN
-        : (await this.#plan(mirror, definition, planDefinition)).plan;
+        : (await this.#plan(mirror, definition, planMirrorDefinition)).plan;
     checkNoBlockers(plan);
     const value = {
       sourceClusterId: mirror.sourceClusterId,
-      definition: encodeDefinition(definition),
+      definition: encodeMirrorDefinition(definition),
       isPaused,
     };
     await this.#change(caller, mirror, { case: 'update', value }, [
@@ -152,7 +156,7 @@ export class Mirrors {
     const describe = async (one: string): Promise<api.MirrorStatus> => {
       const running = host.running(one);
       const progress = await running.clusterProgress();
-      const status = statusOf(image(), mirrorNamed(image(), one), running.link, progress);
+      const status = mirrorStatus(image(), mirrorNamed(image(), one), running.link, progress);
       return name === ''
         ? { ...status, topics: status.topics.map((topic) => ({ ...topic, partitions: [] })) }
         : status;
@@ -225,16 +229,20 @@ export class Mirrors {
     if (request.cancel) return this.#cancelSwitch(caller, mirror, request);
     const running = this.#deps.host.running(mirror.name);
     return this.#promoteWith(mirror, request.topics, async (entries, isAll) => {
-      const plan = await planSwitch(this.#deps, running, entries, isAll);
+      const plan = await planSwitchover(this.#deps, running, entries, isAll);
       if (!request.execute) return plan;
       checkNoBlockers(plan);
-      const ends = await freeze(this.#deps, running.link, entries).catch(async (error: unknown) => {
-        const outcome = await this.#cancelSwitch(caller, mirror, request).then(
-          () => 'the source takes writes again',
-          () => 'the source may still be frozen: repeat the switch, or end it with --cancel',
-        );
-        throw new ApiError('POLICY_VIOLATION', `${messageOf(error)}; ${outcome}`, { cause: error });
-      });
+      const ends = await freezeSourceTopics(this.#deps, running.link, entries).catch(
+        async (error: unknown) => {
+          const outcome = await this.#cancelSwitch(caller, mirror, request).then(
+            () => 'the source takes writes again',
+            () => 'the source may still be frozen: repeat the switch, or end it with --cancel',
+          );
+          throw new ApiError('POLICY_VIOLATION', `${messageOf(error)}; ${outcome}`, {
+            cause: error,
+          });
+        },
+      );
       await this.#change(caller, mirror, promotionOf(entries, ends, isAll), [
         'switchMirror',
         request,
@@ -252,7 +260,7 @@ export class Mirrors {
     mirror: MirrorEntry,
     request: api.SwitchMirrorRequest,
   ): Promise<api.MirrorPlan> {
-    const thaw = await prepareThaw(() => this.#deps.host.running(mirror.name).link);
+    const thaw = await prepareUnfreeze(() => this.#deps.host.running(mirror.name).link);
     const following = (): MirroredTopic[] =>
       this.#topics(mirror.name, request.topics).filter(followsSource);
     const topics = following().map(({ topicId }) => topicEnds({ topicId }));
@@ -302,12 +310,12 @@ export class Mirrors {
   async rejoin(caller: Caller, request: api.RejoinMirrorRequest): Promise<api.MirrorPlan> {
     const { name, definition: given = NO_DEFINITION, execute } = request;
     const { image, changes, random } = this.#deps;
-    await this.#checkManages(caller);
+    await this.#authorizeManagement(caller);
     checkHasTimelines(image());
     const known = image().mirrors.get(name);
     if (known === undefined) checkNewMirror(image(), name);
-    const definition = altered(known ? definitionOf(known) : NO_DEFINITION, given);
-    checkDefinition(definition);
+    const definition = altered(known ? decodeMirrorDefinition(known) : NO_DEFINITION, given);
+    checkMirrorDefinition(definition);
     const {
       plan: { transitions, ...plan },
       sourceClusterId,
@@ -315,7 +323,11 @@ export class Mirrors {
     if (!execute) return plan;
     checkNoBlockers(plan);
     const audit = ['rejoinMirror', audited(definition)] as const;
-    const update = { sourceClusterId, definition: encodeDefinition(definition), isPaused: false };
+    const update = {
+      sourceClusterId,
+      definition: encodeMirrorDefinition(definition),
+      isPaused: false,
+    };
     const basis = await this.#change(
       caller,
       known ?? { name, changeId: '' },
@@ -356,11 +368,13 @@ export class Mirrors {
     const keepsAll = request.asCopied || areStopped || !hasTimelines(image());
     if (request.asCopied) await this.#deps.stateImport.fenceWriters(all);
     else checkRejoined(all);
-    if (isPromotable && !keepsAll) await this.#untilFreshMoment(mirror);
+    if (isPromotable && !keepsAll) await this.#untilFreshFailoverPoint(mirror);
     const topics = [...entries, ...(request.asCopied ? all.filter(awaitsRewind) : [])].map((one) =>
       topicEnds({
         topicId: one.topicId,
-        cut: keepsAll ? undefined : { ...NO_CUT, savedTopic: savedTopicFor(one, this.#deps) },
+        cut: keepsAll
+          ? undefined
+          : { ...NO_TRUNCATION, savedTopic: strandedTopicName(one, this.#deps) },
       }),
     );
     const value = {
@@ -378,7 +392,7 @@ export class Mirrors {
     { name, topics }: api.VerifyMirrorRequest,
   ): AsyncGenerator<api.VerifiedPartition> {
     const mirror = await this.#managed(caller, name);
-    const link = openLink(mirror, definitionOf(mirror), this.#deps);
+    const link = openMirrorLink(mirror, decodeMirrorDefinition(mirror), this.#deps);
     try {
       // Also verify a topic that was deleted in this cluster but should still be mirrored, so that
       // it is reported as a difference from the source.
@@ -387,8 +401,8 @@ export class Mirrors {
           this.#deps.image().topicsById.has(one.topicId) ||
           (followsSource(one) && link.selectsTopic(one.name)),
       );
-      await checkNoFollowers(this.#deps.image(), link, entries);
-      yield* verifyTopics(this.#deps, link, entries, topics.length === 0);
+      await checkNoReverseMirrors(this.#deps.image(), link, entries);
+      yield* verifyMirroredTopics(this.#deps, link, entries, topics.length === 0);
     } finally {
       link.source.close();
     }
@@ -399,7 +413,7 @@ export class Mirrors {
    * because a mirror creates topics, commits offsets, adds ACLs, and makes the brokers connect to
    * any address.
    */
-  async #checkManages(caller: Caller): Promise<void> {
+  async #authorizeManagement(caller: Caller): Promise<void> {
     const { access, freshness, image } = this.#deps;
     access.check(caller, 'alterMirrors', 'cluster');
     access.check(caller, 'alterSettings', 'cluster');
@@ -408,7 +422,7 @@ export class Mirrors {
   }
 
   async #managed(caller: Caller, name: string): Promise<MirrorEntry> {
-    await this.#checkManages(caller);
+    await this.#authorizeManagement(caller);
     return mirrorNamed(this.#deps.image(), name);
   }
 
@@ -421,22 +435,22 @@ export class Mirrors {
       .filter(({ topicId }) => withDeleted || image.topicsById.has(topicId))
       .sort((a, b) => (a.name < b.name ? -1 : 1));
     const names = all.map(({ name }) => name);
-    const [wrong] = unmatched(patterns, names);
+    const [wrong] = unmatchedPatterns(patterns, names);
     if (wrong !== undefined)
       throw new ApiError(
         'INVALID_REQUEST',
         `no topic of mirror "${mirror}" matches "${wrong}": its status lists them`,
       );
-    const selects = selectionOf(patterns.length === 0 ? ['*'] : patterns);
+    const selects = nameSelector(patterns.length === 0 ? ['*'] : patterns);
     return all.filter(({ name }) => selects(name));
   }
 
   async #plan<Plan>(
-    mirror: Parameters<typeof openLink>[0],
+    mirror: Parameters<typeof openMirrorLink>[0],
     definition: api.MirrorDefinition,
-    planWith: (...given: Parameters<typeof planDefinition>) => Promise<Plan>,
+    planWith: (...given: Parameters<typeof planMirrorDefinition>) => Promise<Plan>,
   ): Promise<{ readonly plan: Plan; readonly sourceClusterId: string }> {
-    const link = openLink(mirror, definition, this.#deps);
+    const link = openMirrorLink(mirror, definition, this.#deps);
     try {
       const metadata = await link.source.metadata();
       return {
@@ -449,7 +463,7 @@ export class Mirrors {
   }
 
   /** Waits briefly until a failover would keep all records that the source had at the time of this call. */
-  #untilFreshMoment({ name }: MirrorEntry): Promise<void> {
+  #untilFreshFailoverPoint({ name }: MirrorEntry): Promise<void> {
     const nowMs = this.#deps.clock.wallMs();
     return this.#deps.admin.untilImage(
       ({ mirrorMoments }) => (mirrorMoments.get(name)?.timeMs ?? -1) > nowMs,
@@ -462,21 +476,21 @@ export class Mirrors {
     const { image, host, timers } = this.#deps;
     const { link } = host.running(name);
     const unknown = { isPromotable: false, gone: [] };
-    if (entries.length === 0 || entries.some((one) => whyHalted(image(), link, one)))
+    if (entries.length === 0 || entries.some((one) => haltReason(image(), link, one)))
       return unknown;
     // Retry for a while, so that a leader election at the source is not mistaken for an outage.
     const patience = { waitMs: PROBE_MS, sleep: (delayMs: number) => sleep(timers, delayMs) };
     const look = async (): Promise<SourceMetadata> => {
       const metadata = await link.source.metadata(entries.map((one) => one.name));
-      await boundsOf(link.source, [...metadata.topics.values()], 'latest');
+      await fetchSourceOffsets(link.source, [...metadata.topics.values()], 'latest');
       return metadata;
     };
     const probe = async (): Promise<Probe> => {
       try {
-        const { topics } = await waitOut(this.#deps, patience, look);
+        const { topics } = await retryWhileTransient(this.#deps, patience, look);
         return {
           isPromotable: !entries.some((one) =>
-            whyUnusable(topics.get(one.name), one.sourceTopicId),
+            unusableTopicReason(topics.get(one.name), one.sourceTopicId),
           ),
           gone: entries.filter(
             (one) => topics.get(one.name)?.error === 'UNKNOWN_TOPIC_OR_PARTITION',

@@ -9,11 +9,11 @@ import { validateRecord } from '@relevo/controller/records';
 import { subjectNames } from '@relevo/controller/schemas/lookups';
 import type { LocalGroups } from './broker-services.ts';
 import { chunksOf } from './copy-support.ts';
-import type { Link } from './link.ts';
-import { ownSubjects, subjectsOfTopic, topicsOfGroup } from './living-here.ts';
-import type { LivingHereDeps, OtherTeams } from './living-here.ts';
-import { copiedBy, isPattern, ruleFinding } from './offered-rules.ts';
-import type { Offer } from './offered-rules.ts';
+import type { MirrorLink } from './link.ts';
+import { unmirroredSubjects, subjectsOfTopic, topicsOfGroup } from './living-here.ts';
+import type { LocalResourcesDeps, OtherTeamsResources } from './living-here.ts';
+import { aclsCopiedBy, isPattern, formatAclFinding } from './offered-rules.ts';
+import type { CopyableAcls } from './offered-rules.ts';
 import { listGroups } from './source-groups.ts';
 
 const GROUPS_AT_ONCE = 32;
@@ -26,7 +26,7 @@ const NARROWED = {
     "these ACLs would cover this cluster's own subjects, so they are copied only for the mirrored ones",
 };
 
-export interface NarrowedRulesDeps extends LivingHereDeps {
+export interface NarrowedAclsDeps extends LocalResourcesDeps {
   readonly groups: LocalGroups;
   /** Lists the groups or transactional ids of this cluster. Rejects unless all coordinators answer. */
   readonly namesInUse: (type: 'group' | 'transactionalId') => Promise<string[]>;
@@ -40,15 +40,15 @@ interface Names {
 const NO_NAMES: Names = { own: new Set(), mirrored: [] };
 
 /** Takes the source's ACLs that concern the mirror, and returns those to store here. */
-export type Narrowing = (selected: readonly Acl[]) => Offer;
+export type AclNarrower = (selected: readonly Acl[]) => CopyableAcls;
 
 /** Looks up the names that the source's ACLs `offered` could cover in this cluster. */
-export async function narrowingOf(
-  deps: NarrowedRulesDeps,
-  link: Link,
-  others: OtherTeams,
+export async function createAclNarrower(
+  deps: NarrowedAclsDeps,
+  link: MirrorLink,
+  others: OtherTeamsResources,
   offered: readonly Acl[],
-): Promise<Narrowing> {
+): Promise<AclNarrower> {
   const ofType = (type: Acl['type']): Acl[] => offered.filter((rule) => rule.type === type);
   const names: Partial<Record<Acl['type'], Names>> = {
     group: await groupNames(deps, link, others, ofType('group')),
@@ -78,17 +78,17 @@ export async function narrowingOf(
         .map((name) => ({ ...rule, name, prefixed: false }))
         .filter((one) => !validateRecord({ ...one, kind: 'accessRule', removed: false }))
         .filter((one) => isHere(one) || !coversOwn(one))
-        .concat(denialsWithin(rule, whole));
+        .concat(narrowedDenyAcls(rule, whole));
     return {
       rules: [...whole, ...[...wide].flatMap(narrow)],
       warnings: [
         ...Object.entries(NARROWED).flatMap(([type, text]) =>
-          ruleFinding(
+          formatAclFinding(
             text,
             [...wide].filter((rule) => rule.type === type),
           ),
         ),
-        ...ruleFinding(
+        ...formatAclFinding(
           "these ACLs were copied earlier, and now also cover this cluster's own names; narrow them at the source",
           crossing.filter((rule) => deps.image().acls.get(aclKey(rule))?.mirror === link.name),
         ),
@@ -101,7 +101,7 @@ export async function narrowingOf(
  * For a DENY that is too wide to copy, returns the narrowest ones that still override the ALLOWs
  * among `copied`. Returns nothing for an ALLOW.
  */
-export function denialsWithin(rule: Acl, copied: readonly Acl[]): Acl[] {
+export function narrowedDenyAcls(rule: Acl, copied: readonly Acl[]): Acl[] {
   const isOneUser = ({ principal }: Acl): boolean => /^User:(?!\*$)/.test(principal);
   return (rule.deny ? copied : []).flatMap((grant) => {
     if (grant.deny || grant.type !== rule.type) return [];
@@ -113,9 +113,9 @@ export function denialsWithin(rule: Acl, copied: readonly Acl[]): Acl[] {
 }
 
 async function groupNames(
-  deps: NarrowedRulesDeps,
-  link: Link,
-  others: OtherTeams,
+  deps: NarrowedAclsDeps,
+  link: MirrorLink,
+  others: OtherTeamsResources,
   rules: readonly Acl[],
 ): Promise<Names> {
   if (others.topics.size === 0 || rules.length === 0) return NO_NAMES;
@@ -130,7 +130,7 @@ async function groupNames(
   const listed = rules.some(isPattern) ? await listGroups(link, failures) : [];
   // A group keeps its ACLs if it has moved here and expired at the source, or if the source's list
   // of groups is incomplete.
-  const earlier = copiedBy(deps.image(), link).flatMap(({ type, name, prefixed }) =>
+  const earlier = aclsCopiedBy(deps.image(), link).flatMap(({ type, name, prefixed }) =>
     type === 'group' && !prefixed && (inUse.has(name) || failures.length > 0) ? name : [],
   );
   return {
@@ -141,8 +141,8 @@ async function groupNames(
 
 /** Mirrors bring no transactional ids. An id in use here is the source's only if both clusters grant it alike. */
 async function transactionalIds(
-  { image, namesInUse }: NarrowedRulesDeps,
-  others: OtherTeams,
+  { image, namesInUse }: NarrowedAclsDeps,
+  others: OtherTeamsResources,
   rules: readonly Acl[],
 ): Promise<Names> {
   if (others.topics.size === 0 || rules.length === 0) return NO_NAMES;
@@ -154,8 +154,12 @@ async function transactionalIds(
   return { own: new Set(own), mirrored: [] };
 }
 
-function subjects({ image }: NarrowedRulesDeps, link: Link, others: OtherTeams): Names {
+function subjects(
+  { image }: NarrowedAclsDeps,
+  link: MirrorLink,
+  others: OtherTeamsResources,
+): Names {
   const ofTopics = [...others.mirrored].flatMap((topic) => subjectsOfTopic(image(), topic));
-  const own = new Set(ownSubjects(image(), link.name));
+  const own = new Set(unmirroredSubjects(image(), link.name));
   return { own, mirrored: [...subjectNames(image()), ...ofTopics] };
 }

@@ -7,23 +7,23 @@ import type { Acl } from '@relevo/base/rights';
 import type { ClusterImage } from '@relevo/controller/image';
 import { parseRight } from '@relevo/controller/parts/security';
 import type { AccessRule } from '@relevo/controller/parts/security';
-import { finding } from './copy-support.ts';
-import type { Link } from './link.ts';
-import { askSource } from './moments/ask-source.ts';
+import { formatFinding } from './copy-support.ts';
+import type { MirrorLink } from './link.ts';
+import { sendRelevoRequest } from './moments/ask-source.ts';
 
 const RULES_SHOWN_MAX = 200;
 
-export interface Offer {
+export interface CopyableAcls {
   readonly rules: readonly Acl[];
   readonly warnings: readonly string[];
 }
 
 /** Returns the source's ACLs that may be copied. `listed` is the source's response to DescribeAcls. */
-export async function offeredRules(
+export async function copyableAcls(
   image: () => ClusterImage,
-  link: Link,
+  link: MirrorLink,
   listed: readonly Acl[],
-): Promise<Offer> {
+): Promise<CopyableAcls> {
   const { rules, warnings } = await furtherRules(image, link);
   return { rules: [...listed, ...rules], warnings };
 }
@@ -32,9 +32,9 @@ export async function offeredRules(
  * Reads the source's ACLs for schema subjects. Its ACLs for MQTT topics only cause a warning,
  * because each cluster maps MQTT names to topics in its own way.
  */
-async function furtherRules(image: () => ClusterImage, link: Link): Promise<Offer> {
-  const answer = await askSource(link.source, { wantsRules: true });
-  const copied = copiedBy(image(), link).filter(({ type }) => type === 'subject');
+async function furtherRules(image: () => ClusterImage, link: MirrorLink): Promise<CopyableAcls> {
+  const answer = await sendRelevoRequest(link.source, { wantsRules: true });
+  const copied = aclsCopiedBy(image(), link).filter(({ type }) => type === 'subject');
   if (answer?.hasRules !== true) {
     const warning =
       'the source does not list rules for subjects and MQTT names, so any that it has are not copied';
@@ -49,22 +49,22 @@ async function furtherRules(image: () => ClusterImage, link: Link): Promise<Offe
     ? { rules: ofType('subject'), warnings: [] }
     : {
         rules: ofType('subject').filter((rule) => !isAbsent(rule)),
-        warnings: ruleFinding(
+        warnings: formatAclFinding(
           'these ACLs are copied only with --registry',
           ofType('subject').filter(isAbsent),
         ),
       };
-  const ofMqtt = ruleFinding(
+  const ofMqtt = formatAclFinding(
     'ACLs for MQTT names are not copied, so add them here',
     ofType('mqttTopic').filter(isAbsent),
   );
   return { rules, warnings: [...warnings, ...ofMqtt] };
 }
 
-export const copiedBy = ({ acls }: ClusterImage, { name }: Link): AccessRule[] =>
+export const aclsCopiedBy = ({ acls }: ClusterImage, { name }: MirrorLink): AccessRule[] =>
   [...acls.values()].filter(({ mirror }) => mirror === name);
 export const isPattern = ({ name, prefixed }: Acl): boolean => prefixed || name === '*';
-export const ruleText = ({ principal, deny, action, type, name, prefixed }: Acl): string =>
+export const formatAcl = ({ principal, deny, action, type, name, prefixed }: Acl): string =>
   `${principal} may ${deny ? 'not ' : ''}${action} ${type} ${name}${prefixed ? '*' : ''}`;
-export const ruleFinding = (text: string, rules: readonly Acl[]): string[] =>
-  finding(text, rules.map(ruleText), RULES_SHOWN_MAX);
+export const formatAclFinding = (text: string, rules: readonly Acl[]): string[] =>
+  formatFinding(text, rules.map(formatAcl), RULES_SHOWN_MAX);

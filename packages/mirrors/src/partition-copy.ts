@@ -14,22 +14,22 @@ import { awaitsRewind, checkpointOf, followsSource } from '@relevo/controller/pa
 import type { MirrorCheckpoint, MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { topicSettings } from '@relevo/controller/settings/topic-config';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import { passing, problemOf } from '@relevo/domain/passing-states';
+import { markTransient, problemTextOf } from '@relevo/domain/passing-states';
 import { baseOffsetAt } from '@relevo/record/batch-header';
 import type {
   AppendOutcome,
   DeletionOutcome,
-  HeldPartition,
+  HostedPartition,
   KnownProducer,
-  LedPartition,
+  LeaderPartitionState,
   PartitionAddress,
   PartitionIo,
 } from '@relevo/replicas/partition-io';
 import type { PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
-import type { MetadataChanges } from './metadata-changes.ts';
-import { CopyStop, MirroredRun, divergence } from './mirrored-run.ts';
-import { areDifferent } from './same-batch.ts';
-import type { SourcePosition, SourceRead } from './source/source.ts';
+import type { MirrorMetadataWriter } from './metadata-changes.ts';
+import { CopyStop, MirroredAppend, divergenceMessage } from './mirrored-run.ts';
+import { batchesDiffer } from './same-batch.ts';
+import type { SourcePosition, SourceFetchResult } from './source/source.ts';
 
 /**
  * Limit for a partition's uncommitted appends. With two, the next batches are fetched while the
@@ -57,7 +57,7 @@ const SAVE_INTERVAL_MIN_MS = 2_000;
 export interface PartitionCopyDeps extends Pick<Ports, 'clock' | 'crc32c' | 'logger' | 'random'> {
   readonly image: () => ClusterImage;
   readonly partitions: PartitionIo;
-  readonly changes: MetadataChanges;
+  readonly changes: MirrorMetadataWriter;
 }
 
 /** The parts of a mirrored partition's progress that change with each fetch, and so are saved only now and then. */
@@ -66,10 +66,10 @@ type Observed = Pick<
   'sourceEndOffset' | 'sourceSeenMs' | 'caughtUpMs' | 'tombstonesUntilMs'
 >;
 
-class GapStop extends CopyStop {}
+class SourceGapError extends CopyStop {}
 
 export class PartitionCopy {
-  readonly held: HeldPartition;
+  readonly held: HostedPartition;
   /** Whether the last fetch has confirmed that the copy's position matches the source's log. */
   isChecked = false;
   /** Why the last attempt to copy has failed, or empty if it has succeeded. */
@@ -85,7 +85,7 @@ export class PartitionCopy {
    * The source's log ended at offset `end` at the time `wallMs`. Once the local high watermark
    * reaches `end`, the copy is known to have all records written before that time.
    */
-  #goal: { readonly wallMs: number; readonly end: number } | undefined;
+  #sourceEnd: { readonly wallMs: number; readonly end: number } | undefined;
   #sourceStart = 0;
   #appends = 0;
   #appendedTo = 0;
@@ -101,7 +101,7 @@ export class PartitionCopy {
   #watchedUntilMs = Infinity;
   #interruptions = 0;
 
-  constructor(held: HeldPartition, leaderEpoch: LeaderEpoch, deps: PartitionCopyDeps) {
+  constructor(held: HostedPartition, leaderEpoch: LeaderEpoch, deps: PartitionCopyDeps) {
     this.held = held;
     this.#at = { topicId: held.topicId, partition: held.number };
     this.#leaderEpoch = leaderEpoch;
@@ -125,7 +125,9 @@ export class PartitionCopy {
     const led = this.#deps.partitions.led(this.#at);
     const { sourceEndOffset, sourceSeenMs } = this.#observed;
     const shortage =
-      led?.hasEnoughInSync === false ? passing('too few of its replicas here are in sync') : '';
+      led?.hasEnoughInSync === false
+        ? markTransient('too few of its replicas here are in sync')
+        : '';
     return {
       ...this.#at,
       sourceEndOffset,
@@ -190,7 +192,7 @@ export class PartitionCopy {
    * that the response had batches of some partition, which may have left no room for this one's.
    */
   async compare(
-    read: Extract<SourceRead, { kind: 'records' }>,
+    read: Extract<SourceFetchResult, { kind: 'records' }>,
     offset: number,
     isFull: boolean,
   ): Promise<void> {
@@ -210,8 +212,8 @@ export class PartitionCopy {
     const interruptions = this.#interruptions;
     const own = await this.#deps.partitions.read(this.#at, options);
     if (own.kind === 'refused') throw new ApiError(own.code, own.message);
-    if (own.kind === 'records' && areDifferent(own.batches, read.batches))
-      throw new CopyStop(divergence(offset));
+    if (own.kind === 'records' && batchesDiffer(own.batches, read.batches))
+      throw new CopyStop(divergenceMessage(offset));
     if (interruptions === this.#interruptions) this.#comparison = 'done';
   }
 
@@ -223,7 +225,7 @@ export class PartitionCopy {
     try {
       await work().catch(async (error: unknown) => {
         if (!(error instanceof CopyStop)) throw error;
-        await this.#commit({ stopReason: error.message, isAtGap: error instanceof GapStop });
+        await this.#commit({ stopReason: error.message, isAtGap: error instanceof SourceGapError });
         this.#deps.logger.error('a mirrored partition has stopped', this.#facts(error));
       });
     } catch (error) {
@@ -233,9 +235,9 @@ export class PartitionCopy {
 
   failed(error: unknown): void {
     const { clock, logger } = this.#deps;
-    if (this.problem !== problemOf(error) && this.#log() !== undefined)
+    if (this.problem !== problemTextOf(error) && this.#log() !== undefined)
       logger.warn('a mirrored partition cannot go on; will retry', this.#facts(error));
-    this.problem = problemOf(error);
+    this.problem = problemTextOf(error);
     this.interrupted();
     this.#retryMs = clock.monotonicMs() + RETRY_MS;
   }
@@ -248,8 +250,8 @@ export class PartitionCopy {
    * Appends the batches of a fetch response from the source, up to the offset `limit`. `askedMs` is
    * the wall time at which the fetch was sent.
    */
-  async take(
-    read: Extract<SourceRead, { kind: 'records' }>,
+  async appendFetched(
+    read: Extract<SourceFetchResult, { kind: 'records' }>,
     asked: { readonly offset: number; readonly askedMs: number; readonly limit: number },
   ): Promise<void> {
     const log = this.#log();
@@ -259,14 +261,14 @@ export class PartitionCopy {
     this.#observe(log, read.highWatermark, asked.askedMs, isEmpty);
     this.#sourceStart = read.logStartOffset;
 
-    const run = new MirroredRun(log, this.#deps);
+    const run = new MirroredAppend(log, this.#deps);
     if (log.logEndOffset < startOffset) {
       // Fill the offsets between this copy's log end and the source's log start with empty batches.
       // The source's log start may lie inside a batch, so fill only up to the first fetched batch.
       // If none was fetched, fill only if the source's log is empty.
       if (read.batches.length > 0)
-        this.#bridge(run, Math.min(baseOffsetAt(read.batches), startOffset));
-      else if (read.highWatermark === startOffset) this.#bridge(run, startOffset);
+        this.#fillDeletedGap(run, Math.min(baseOffsetAt(read.batches), startOffset));
+      else if (read.highWatermark === startOffset) this.#fillDeletedGap(run, startOffset);
     }
     run.add(read.batches, Math.min(asked.limit, this.topic?.ends[this.held.number] ?? Infinity));
     if (run.isCompacted && !isEmpty) this.#checkTombstones();
@@ -293,7 +295,7 @@ export class PartitionCopy {
   ): Promise<void> {
     if (this.position()?.offset !== offset) return;
     this.sawSourceEnd(source.end, this.#deps.clock.wallMs());
-    if (source.end < offset) throw new CopyStop(divergence(source.end));
+    if (source.end < offset) throw new CopyStop(divergenceMessage(source.end));
     if (source.start <= offset)
       throw new ApiError('OFFSET_OUT_OF_RANGE', `the source does not serve offset ${offset}`);
     if (this.isComparing) {
@@ -302,7 +304,7 @@ export class PartitionCopy {
     }
     const { startOffset, skipped } = this.checkpoint;
     if (startOffset < 0) return this.#commit({ startOffset: source.start });
-    const gap = new GapStop(
+    const gap = new SourceGapError(
       `the source has deleted offsets ${offset} to ${source.start - 1} before they were copied ("relevo mirror alter --follow-log-start" skips them)`,
     );
     if (!source.maySkip) throw gap;
@@ -329,12 +331,12 @@ export class PartitionCopy {
     void this.attempt(work).then(() => (this.#isMaintaining = false));
   }
 
-  #dueWork(log: LedPartition): (() => Promise<void>) | undefined {
+  #dueWork(log: LeaderPartitionState): (() => Promise<void>) | undefined {
     const stored = this.checkpoint;
     const start = Math.min(
       Math.max(this.#sourceStart, stored.startOffset),
       log.highWatermark,
-      this.#keptFrom,
+      this.#retainFromOffset,
     );
     if (start > log.logStartOffset)
       return () =>
@@ -352,7 +354,7 @@ export class PartitionCopy {
   }
 
   /** The log start must not pass this offset, because a failover may move group offsets back to it. */
-  get #keptFrom(): number {
+  get #retainFromOffset(): number {
     const { phase, moment, cut } = this.topic ?? {};
     if (phase !== 'mirroring' && phase !== 'promoting') return cut?.ends.length ? 0 : Infinity;
     return moment ? (moment.starts[this.held.number] ?? 0) : Infinity;
@@ -364,7 +366,7 @@ export class PartitionCopy {
    * listed in the mirror's checkpoint, so that it is still known after a crash which ones were
    * aborted.
    */
-  async #seal(log: LedPartition): Promise<void> {
+  async #seal(log: LeaderPartitionState): Promise<void> {
     const producers = this.#producers();
     const open = producers.filter(({ transaction }) => transaction);
     const committed = new Set(this.topic?.cut?.committed);
@@ -377,7 +379,7 @@ export class PartitionCopy {
     const lastProducerId = producers.reduce((last, one) => Math.max(last, one.producerId), 0);
     await this.#commit({ ...result, isSealed: open.length === 0 }, lastProducerId);
     if (open.length === 0) return;
-    const run = new MirroredRun(log, this.#deps);
+    const run = new MirroredAppend(log, this.#deps);
     for (const one of open)
       run.endTransaction(one, committed.has(one.producerId) ? 'commit' : 'abort');
     this.#append(run);
@@ -388,17 +390,17 @@ export class PartitionCopy {
    * First aborts open transactions, because their markers may have been at those offsets. The
    * aborted records are later deleted along with everything else before the gap.
    */
-  #bridge(run: MirroredRun, gapEnd: number): void {
+  #fillDeletedGap(run: MirroredAppend, gapEnd: number): void {
     for (const producer of this.#producers())
       if (producer.transaction && run.endOffset < gapEnd) run.endTransaction(producer, 'abort');
     run.fillTo(gapEnd);
   }
 
-  #observe(log: LedPartition, sourceEnd: number, askedMs: number, isEmpty: boolean): void {
+  #observe(log: LeaderPartitionState, sourceEnd: number, askedMs: number, isEmpty: boolean): void {
     this.sawSourceEnd(sourceEnd, askedMs);
-    const goal = this.#goal ?? { wallMs: askedMs, end: sourceEnd };
+    const goal = this.#sourceEnd ?? { wallMs: askedMs, end: sourceEnd };
     const isReached = isEmpty || log.highWatermark >= goal.end;
-    this.#goal = isReached ? { wallMs: askedMs, end: sourceEnd } : goal;
+    this.#sourceEnd = isReached ? { wallMs: askedMs, end: sourceEnd } : goal;
     if (isReached) this.#caughtUpAt(isEmpty ? askedMs : goal.wallMs);
   }
 
@@ -430,7 +432,7 @@ export class PartitionCopy {
     return topicSettings(config ?? new Map<string, string>());
   }
 
-  #append({ bytes, endOffset }: MirroredRun): void {
+  #append({ bytes, endOffset }: MirroredAppend): void {
     this.#appendedTo = endOffset;
     this.#appends++;
     const options = { leaderEpoch: this.#leaderEpoch, timeoutMs: TIMEOUT_MS };
@@ -472,7 +474,7 @@ export class PartitionCopy {
    * enough in-sync replicas, and certainty that no possible future leader has a longer log.
    * Otherwise the progress that the mirror saves could be wrong for that leader.
    */
-  #log(): LedPartition | undefined {
+  #log(): LeaderPartitionState | undefined {
     const led = this.#deps.partitions.led(this.#at);
     const isReady =
       led?.leaderEpoch === this.#leaderEpoch && led.hasEnoughInSync && !led.mayLackRecords;
@@ -480,7 +482,7 @@ export class PartitionCopy {
   }
 
   #facts(error: unknown): Record<string, unknown> {
-    return { mirror: this.topic?.mirror, partition: this.held.name, why: problemOf(error) };
+    return { mirror: this.topic?.mirror, partition: this.held.name, why: problemTextOf(error) };
   }
 }
 
@@ -497,7 +499,7 @@ type Epochs = MirrorCheckpoint['epochs'];
  * Extends `known`, the list of the source's leader epochs and their start offsets, by the epochs of
  * the batches in `run`. Returns the same array if nothing changes.
  */
-function epochsAfter(known: Epochs, log: LedPartition, run: MirroredRun): Epochs {
+function epochsAfter(known: Epochs, log: LeaderPartitionState, run: MirroredAppend): Epochs {
   const kept = known.filter(({ startOffset }) => startOffset < log.logEndOffset);
   const added = run.epochs.slice(run.epochs[0]?.epoch === kept.at(-1)?.epoch ? 1 : 0);
   if (added.length === 0 && kept.length === known.length) return known;

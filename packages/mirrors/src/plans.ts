@@ -8,33 +8,38 @@ import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors'
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { isCompacted, topicSettings } from '@relevo/controller/settings/topic-config';
 import type { MirrorPlan } from '@relevo/rpc/gen/client/mirrors';
-import type { Controller } from './broker-services.ts';
+import type { MirrorControllerCalls } from './broker-services.ts';
 import { notAdopted } from './coordinator.ts';
-import { abridged, finding } from './copy-support.ts';
-import { unmatched, whyHalted } from './link.ts';
-import type { Link } from './link.ts';
-import { brokerSettingsOf, settingWarnings } from './report/broker-settings.ts';
-import { topicCommand } from './report/command.ts';
+import { abridgedList, formatFinding } from './copy-support.ts';
+import { unmatchedPatterns, haltReason } from './link.ts';
+import type { MirrorLink } from './link.ts';
+import { readSourceBrokerSettings, settingWarnings } from './report/broker-settings.ts';
+import { topicSettingsCommand } from './report/command.ts';
 import { openResourceWarnings } from './report/open-resources.ts';
 import type { OpenResourcesDeps } from './report/open-resources.ts';
 import { protocolFindings } from './report/protocol.ts';
-import { sampleWarnings } from './report/samples.ts';
-import { idlePatterns, splitApplications } from './report/selection.ts';
+import { sampledRecordWarnings } from './report/samples.ts';
+import { unmatchedPatternWarnings, splitApplicationWarnings } from './report/selection.ts';
 import type { RunningMirror, RunningMirrorDeps } from './running-mirror.ts';
-import { boundsOf, selectedTopics, settingsOf, whyUnusable } from './source-topics.ts';
-import type { SourceSettings } from './source-topics.ts';
+import {
+  fetchSourceOffsets,
+  selectedTopics,
+  readSourceTopicSettings,
+  unusableTopicReason,
+} from './source-topics.ts';
+import type { SourceTopicSettings } from './source-topics.ts';
 import type { SourcePorts } from './source/connection.ts';
 import { SourceError } from './source/source.ts';
 import type { SourceMetadata, SourceTopic } from './source/source.ts';
-import { contextWarnings } from './topic-contexts.ts';
+import { schemaContextWarnings } from './topic-contexts.ts';
 
 const NAMES_SHOWN = 5;
 const SHORT_TOMBSTONES_MS = 3600_000;
 /** Topic settings for durability. They are not copied; the operator is shown a command that would set them. */
 const DURABILITY = /^(min\.insync\.replicas|unclean\.leader\.election\.enable|flush\.mode)=/;
 
-export interface PlansDeps extends RunningMirrorDeps, OpenResourcesDeps, SourcePorts {
-  readonly controller: Controller;
+export interface MirrorPlansDeps extends RunningMirrorDeps, OpenResourcesDeps, SourcePorts {
+  readonly controller: MirrorControllerCalls;
 }
 
 type Offsets = ReadonlyMap<string, readonly number[]>;
@@ -43,9 +48,9 @@ type Offsets = ReadonlyMap<string, readonly number[]>;
  * Checks a mirror's definition against its source, and returns a plan with the topics that would be
  * new. Rejects if the source cannot be read.
  */
-export async function planDefinition(
-  deps: PlansDeps,
-  link: Link,
+export async function planMirrorDefinition(
+  deps: MirrorPlansDeps,
+  link: MirrorLink,
   metadata: SourceMetadata,
 ): Promise<MirrorPlan> {
   const { source, options } = link;
@@ -63,16 +68,16 @@ export async function planDefinition(
     const blocker = `no topic of the source matches ${listed(options.topics)} (it shows ${listed(others) || 'none'}): a pattern is a regular expression such as "shop.*", and ${hidden}`;
     return { topics: [], groups: [], warnings: [], blockers: [blocker] };
   }
-  const starts = await boundsOf(source, topics, 'earliest');
-  const ends = await boundsOf(source, topics, 'latest');
+  const starts = await fetchSourceOffsets(source, topics, 'earliest');
+  const ends = await fetchSourceOffsets(source, topics, 'latest');
   await checkReadable(link, topics, ends);
-  const settings = await settingsOf(source, topics);
+  const settings = await readSourceTopicSettings(source, topics);
   const warnings = topicWarnings(link, topics, settings);
   for (const { name } of added) {
     const wanted = settings(name).dropped.filter((one) => DURABILITY.test(one));
-    if (wanted.length > 0) warnings.push(topicCommand(name, wanted));
+    if (wanted.length > 0) warnings.push(topicSettingsCommand(name, wanted));
   }
-  const missing = unmatched(options.topics, [...metadata.topics.keys()]);
+  const missing = unmatchedPatterns(options.topics, [...metadata.topics.keys()]);
   if (missing.length > 0)
     warnings.push(`no topic of the source matches ${listed(missing)} yet; ${hidden}`);
   const blockers = added
@@ -106,15 +111,15 @@ export async function planDefinition(
       lag,
     })),
     groups: rest.groups,
-    warnings: [...warnings, ...(await sampleWarnings(deps, link, sized)), ...rest.warnings],
+    warnings: [...warnings, ...(await sampledRecordWarnings(deps, link, sized)), ...rest.warnings],
     blockers: [...blockers, ...rest.blockers],
   };
 }
 
 /** Checks that clients which move to this cluster would find their groups, schemas, ACLs and settings here. */
 async function planSurroundings(
-  deps: PlansDeps,
-  link: Link,
+  deps: MirrorPlansDeps,
+  link: MirrorLink,
   metadata: SourceMetadata,
   topics: readonly SourceTopic[],
 ): Promise<Pick<MirrorPlan, 'groups' | 'warnings' | 'blockers'>> {
@@ -131,16 +136,16 @@ async function planSurroundings(
     (one) =>
       followsSource(one) && image.topicsById.has(one.topicId) && !link.selectsTopic(one.name),
   );
-  const theirs = await brokerSettingsOf(link.source, metadata);
+  const theirs = await readSourceBrokerSettings(link.source, metadata);
   const warnings = [
-    ...finding(
+    ...formatFinding(
       'these topics are no longer selected, so their copies are paused and fall behind',
       paused.map(({ name }) => name),
     ),
-    ...(await idlePatterns(link, all)),
-    ...splitApplications(link, all, groups),
+    ...(await unmatchedPatternWarnings(link, all)),
+    ...splitApplicationWarnings(link, all, groups),
     ...found.flatMap((one) => one.warnings),
-    ...(await contextWarnings(deps, link, topics)),
+    ...(await schemaContextWarnings(deps, link, topics)),
     ...settingWarnings(theirs, deps.localSettings),
     ...(await openResourceWarnings(deps, link, theirs, { topic: [...names], group: groups })),
   ];
@@ -149,7 +154,7 @@ async function planSurroundings(
 
 /** Rejects unless the mirror's user may read the topics at the source. Only a fetch proves that. */
 async function checkReadable(
-  { source }: Link,
+  { source }: MirrorLink,
   topics: readonly SourceTopic[],
   ends: Offsets,
 ): Promise<void> {
@@ -169,9 +174,9 @@ async function checkReadable(
 }
 
 function topicWarnings(
-  link: Link,
+  link: MirrorLink,
   topics: readonly SourceTopic[],
-  settings: (topic: string) => SourceSettings,
+  settings: (topic: string) => SourceTopicSettings,
 ): string[] {
   const byWarning = new Map<string, string[]>();
   for (const { name } of topics) {
@@ -209,7 +214,7 @@ function topicWarnings(
  * but the promotion would leave out is a blocker too.
  */
 export async function planPromotion(
-  deps: PlansDeps,
+  deps: MirrorPlansDeps,
   mirror: RunningMirror,
   {
     entries,
@@ -231,7 +236,8 @@ export async function planPromotion(
   const blockers = entries.flatMap((entry) => {
     const { name, sourceTopicId } = entry;
     let why =
-      whyHalted(image, link, entry) ?? whyUnusable(metadata.topics.get(name), sourceTopicId);
+      haltReason(image, link, entry) ??
+      unusableTopicReason(metadata.topics.get(name), sourceTopicId);
     const differs = (other: Offsets): boolean => other.get(name)?.join() !== ends.get(name)?.join();
     if (differs(before.ends)) why ??= 'it still grows at the source: stop its producers';
     if (differs(stable)) why ??= 'a transaction is open at the source: let it end or time out';
@@ -256,8 +262,8 @@ export async function planPromotion(
   warnings.push(...(await deps.groupOffsets.check(link, planned)).warnings);
   warnings.push(...(await deps.aclCopy.preview(link)).filter((one) => !warnings.includes(one)));
   const sources = entries.flatMap(({ name }) => metadata.topics.get(name) ?? []);
-  warnings.push(...(await contextWarnings(deps, link, sources)));
-  if (isAll) warnings.push(...deletedCopies(deps, link, metadata));
+  warnings.push(...(await schemaContextWarnings(deps, link, sources)));
+  if (isAll) warnings.push(...deletedCopyWarnings(deps, link, metadata));
   for (const { group, offsets, hasMembers } of groups) {
     if (earlier.get(group) !== JSON.stringify(offsets))
       blockers.push(`group "${group}" still commits at the source: stop its consumers`);
@@ -276,9 +282,9 @@ export async function planPromotion(
 }
 
 /** Returns a warning for each topic that cannot be promoted because its local copy was deleted. */
-export const deletedCopies = (
+export const deletedCopyWarnings = (
   { image }: RunningMirrorDeps,
-  link: Link,
+  link: MirrorLink,
   { topics }: SourceMetadata,
 ): string[] =>
   topicsOfMirror(image(), link.name)
@@ -289,7 +295,7 @@ export const deletedCopies = (
         `topic "${name}" is left out, because its copy was deleted: "relevo mirror resync --topics" copies it again`,
     );
 
-function isFollowed({ image }: PlansDeps, name: string): boolean {
+function isFollowed({ image }: MirrorPlansDeps, name: string): boolean {
   const topic = image().topicsByName.get(name);
   return topic !== undefined && image().mirroredTopics.get(topic.id)?.phase === 'mirroring';
 }
@@ -298,18 +304,18 @@ interface Look {
   readonly metadata: SourceMetadata;
   readonly stable: Offsets;
   readonly ends: Offsets;
-  readonly groups: Awaited<ReturnType<PlansDeps['groupOffsets']['read']>>;
+  readonly groups: Awaited<ReturnType<MirrorPlansDeps['groupOffsets']['read']>>;
 }
 
 async function lookAt(
-  { groupOffsets }: PlansDeps,
-  link: Link,
+  { groupOffsets }: MirrorPlansDeps,
+  link: MirrorLink,
   entries: readonly MirroredTopic[],
 ): Promise<Look> {
   const metadata = await link.source.metadata();
   const topics = entries.flatMap(({ name }) => metadata.topics.get(name) ?? []);
-  const stable = await boundsOf(link.source, topics, 'stable');
-  const ends = await boundsOf(link.source, topics, 'latest');
+  const stable = await fetchSourceOffsets(link.source, topics, 'stable');
+  const ends = await fetchSourceOffsets(link.source, topics, 'latest');
   return { metadata, stable, ends, groups: await groupOffsets.read(link, new Set(ends.keys())) };
 }
 
@@ -326,7 +332,7 @@ const sum = (numbers: readonly number[] = []): number =>
   numbers.reduce((total, one) => total + one, 0);
 
 const listed = (names: readonly string[]): string =>
-  abridged(
+  abridgedList(
     names.map((name) => `"${name}"`),
     NAMES_SHOWN,
   ).join(', ');

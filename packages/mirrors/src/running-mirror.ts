@@ -7,25 +7,25 @@ import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { followsSource } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry } from '@relevo/controller/parts/mirrors';
-import { problemOf } from '@relevo/domain/passing-states';
+import { problemTextOf } from '@relevo/domain/passing-states';
 import {
   MirrorPeersService as methods,
   mirrorProgress,
 } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { MirrorProgress, PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { BrokerCalls } from './broker-services.ts';
-import { Coordinator } from './coordinator.ts';
-import type { CoordinatorDeps, Outcome } from './coordinator.ts';
-import { Fetcher } from './fetcher.ts';
-import { coordinatorOf, openLink } from './link.ts';
-import type { Link } from './link.ts';
-import { definitionOf } from './mirror-definitions.ts';
+import { MirrorCoordinator } from './coordinator.ts';
+import type { MirrorCoordinatorDeps, MirrorSyncOutcome } from './coordinator.ts';
+import { MirrorFetcher } from './fetcher.ts';
+import { mirrorCoordinatorId, openMirrorLink } from './link.ts';
+import type { MirrorLink } from './link.ts';
+import { decodeMirrorDefinition } from './mirror-definitions.ts';
 import type { PartitionCopy } from './partition-copy.ts';
-import type { SchemaCopy } from './schema-copy.ts';
-import { SchemaRounds } from './schema-rounds.ts';
-import { lagOf } from './status.ts';
-import type { ClusterProgress } from './status.ts';
-import type { StorableDeps } from './storable-batches.ts';
+import type { SchemaSync } from './schema-copy.ts';
+import { SchemaSyncScheduler } from './schema-rounds.ts';
+import { partitionLag } from './status.ts';
+import type { MirrorClusterProgress } from './status.ts';
+import type { BatchRewriteDeps } from './storable-batches.ts';
 
 const PROGRESS_DEADLINE_MS = 2_000;
 /** Rates are measured over ten samples, a second apart. */
@@ -33,33 +33,33 @@ const SAMPLES = 10;
 const SAMPLE_MS = 1_000;
 
 export interface RunningMirrorDeps
-  extends Ports, StorableDeps, Omit<CoordinatorDeps, 'schemas' | 'progress' | 'codecs'> {
+  extends Ports, BatchRewriteDeps, Omit<MirrorCoordinatorDeps, 'schemas' | 'progress' | 'codecs'> {
   readonly nodeId: BrokerId;
   readonly brokerCalls: BrokerCalls;
-  readonly schemaCopy: SchemaCopy;
+  readonly schemaCopy: SchemaSync;
 }
 
 export class RunningMirror {
   readonly entry: MirrorEntry;
-  readonly link: Link;
-  readonly schemas: SchemaRounds;
+  readonly link: MirrorLink;
+  readonly schemas: SchemaSyncScheduler;
   /** The copies of the mirror's partitions that this broker leads. */
   copies: readonly PartitionCopy[] = [];
   copiedBytes = 0;
   readonly #deps: RunningMirrorDeps;
-  readonly #fetcher: Fetcher;
-  readonly #coordinator: Coordinator;
+  readonly #fetcher: MirrorFetcher;
+  readonly #coordinator: MirrorCoordinator;
   readonly #samples: { readonly atMs: number; readonly bytes: number; readonly lag: number }[] = [];
 
   constructor(entry: MirrorEntry, deps: RunningMirrorDeps) {
     this.entry = entry;
     this.#deps = deps;
-    this.link = openLink(entry, definitionOf(entry), deps);
-    const schemas = new SchemaRounds(this.link, deps);
+    this.link = openMirrorLink(entry, decodeMirrorDefinition(entry), deps);
+    const schemas = new SchemaSyncScheduler(this.link, deps);
     const copiedBytes = { add: (bytes: number) => void (this.copiedBytes += bytes) };
     this.schemas = schemas;
-    this.#fetcher = new Fetcher(this.link, { ...deps, schemas, copiedBytes });
-    this.#coordinator = new Coordinator(this.link, {
+    this.#fetcher = new MirrorFetcher(this.link, { ...deps, schemas, copiedBytes });
+    this.#coordinator = new MirrorCoordinator(this.link, {
       ...deps,
       schemas,
       progress: () => this.clusterProgress(),
@@ -67,20 +67,20 @@ export class RunningMirror {
   }
 
   get isCoordinator(): boolean {
-    return coordinatorOf(this.#deps.image()) === this.#deps.nodeId;
+    return mirrorCoordinatorId(this.#deps.image()) === this.#deps.nodeId;
   }
 
   /**
    * The problems, warnings and counts from the mirror coordinator's last sync with the source.
    * Undefined unless this broker is the coordinator.
    */
-  get outcome(): Outcome | undefined {
+  get outcome(): MirrorSyncOutcome | undefined {
     return this.isCoordinator ? this.#coordinator.outcome : undefined;
   }
 
   get lag(): number {
     return this.copies.reduce(
-      (sum, one) => sum + Math.max(lagOf(one.progress, one.checkpoint), 0),
+      (sum, one) => sum + Math.max(partitionLag(one.progress, one.checkpoint), 0),
       0,
     );
   }
@@ -126,7 +126,7 @@ export class RunningMirror {
     });
   }
 
-  async clusterProgress(): Promise<ClusterProgress> {
+  async clusterProgress(): Promise<MirrorClusterProgress> {
     const { image, nodeId, brokerCalls } = this.#deps;
     const partitions = new Map<string, PartitionProgress>();
     const ask = async (broker: BrokerId): Promise<MirrorProgress> => {
@@ -149,7 +149,7 @@ export class RunningMirror {
       } catch (error) {
         if (!(error instanceof ApiError)) throw error;
         return mirrorProgress({
-          problems: error.code === 'MIRROR_NOT_FOUND' ? [] : [problemOf(error)],
+          problems: error.code === 'MIRROR_NOT_FOUND' ? [] : [problemTextOf(error)],
         });
       }
     };

@@ -14,7 +14,7 @@ const KEPT_BY_COMPACTION = [
  * Whether the copy and the source certainly have different batches at the same offset. Only the
  * first batch of each buffer is compared, ignoring differences that compaction can cause.
  */
-export function areDifferent(copied: Uint8Array, atSource: Uint8Array): boolean {
+export function batchesDiffer(copied: Uint8Array, atSource: Uint8Array): boolean {
   if (copied.length === 0 || atSource.length === 0) return false;
   const [own, theirs] = [readBatchHeader(copied), readBatchHeader(atSource)];
   const overlap = own.baseOffset < theirs.nextOffset && theirs.baseOffset < own.nextOffset;

@@ -13,7 +13,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import { replay } from '@relevo/controller/replay';
 import {
-  COPIED_BY,
+  COPIED_BY_SETTING,
   SUBJECT_SETTINGS,
   mirrorOf,
   settingsOf,
@@ -28,28 +28,28 @@ import {
 } from '@relevo/controller/schemas/schema-commands';
 import type { SubjectCopy } from '@relevo/controller/schemas/schema-commands';
 import type { RegistryGet } from '@relevo/domain/registry-get';
-import { contextOf, unqualified } from '@relevo/domain/schema-contexts';
+import { contextOf, unqualifiedSubject } from '@relevo/domain/schema-contexts';
 import { DescribeConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import { describeConfigsRequest } from '@relevo/kafka-protocol/gen/describe-configs-request';
 import type { MirrorRegistry } from '@relevo/rpc/gen/client/mirrors';
 import {
   RemoteRegistryError,
-  readIndex,
+  fetchSchemaIds,
   readRegistry,
   shadowedSubjects,
   versionText,
 } from '@relevo/schema/remote-registry';
-import type { Get, RemoteRegistry, RemoteVersion } from '@relevo/schema/remote-registry';
+import type { GetJson, RemoteRegistry, RemoteVersion } from '@relevo/schema/remote-registry';
 import type {
   Access,
-  CallerFor,
-  Controller,
+  MirrorCallerFactory,
+  MirrorControllerCalls,
   MetadataFreshness,
   SchemaParser,
 } from './broker-services.ts';
-import { abridged, callerOf, finding } from './copy-support.ts';
-import type { Findings, Link } from './link.ts';
-import { otherTeams } from './living-here.ts';
+import { abridgedList, mirrorCaller, formatFinding } from './copy-support.ts';
+import type { MirrorFindings, MirrorLink } from './link.ts';
+import { otherTeamsResources } from './living-here.ts';
 import { SourceError } from './source/source.ts';
 
 const SUBJECTS_PER_TURN = 8;
@@ -68,13 +68,13 @@ const NO_CHANGE: SubjectCopy = {
   lastId: 0,
 };
 
-export interface SchemaCopyDeps extends Pick<Ports, 'clock' | 'random'> {
+export interface SchemaSyncDeps extends Pick<Ports, 'clock' | 'random'> {
   readonly registryGet: RegistryGet | undefined;
   readonly image: () => ClusterImage;
   readonly freshness: MetadataFreshness;
-  readonly controller: Controller;
+  readonly controller: MirrorControllerCalls;
   readonly access: Access;
-  readonly callerFor: CallerFor;
+  readonly callerFor: MirrorCallerFactory;
   readonly schemaParser: SchemaParser;
   readonly threadBudget: ThreadBudget;
 }
@@ -101,17 +101,17 @@ interface Problem {
   readonly topic?: string;
 }
 
-export class SchemaCopy {
-  readonly #deps: SchemaCopyDeps;
+export class SchemaSync {
+  readonly #deps: SchemaSyncDeps;
   readonly #progress = new Map<string, Progress>();
   /** For each mirror, the URL of its registry that has answered last. */
   readonly #lastUrls = new Map<string, string>();
 
-  constructor(deps: SchemaCopyDeps) {
+  constructor(deps: SchemaSyncDeps) {
     this.#deps = deps;
   }
 
-  async check(link: Link, topics: ReadonlySet<string>): Promise<Findings> {
+  async check(link: MirrorLink, topics: ReadonlySet<string>): Promise<MirrorFindings> {
     if (link.registry === undefined) {
       const warning = 'if the source has schemas, they are copied only with --registry URL';
       return { warnings: (await hasRegistry(link, topics)) ? [warning] : [], blockers: [] };
@@ -127,12 +127,12 @@ export class SchemaCopy {
       .filter(([, byContext]) => contexts.some((context) => byContext.has(context)))
       .filter(([id]) => id > last && id < last + ID_GAP);
     const more = [
-      ...finding(
+      ...formatFinding(
         'the mirror stops when the source uses one of these schema ids, which are taken here',
         taken.map(([id]) => String(id)),
       ),
-      ...finding('these parts of the registry are not copied', remote.unsupported),
-      ...abridged(shadowedSubjects(remote.versions)),
+      ...formatFinding('these parts of the registry are not copied', remote.unsupported),
+      ...abridgedList(shadowedSubjects(remote.versions)),
     ];
     return { warnings: [...warnings, ...more], blockers };
   }
@@ -141,7 +141,7 @@ export class SchemaCopy {
    * Copies what has changed in the source's registry, and returns warnings. Rejects if records may
    * need a schema that is missing here.
    */
-  async copy(link: Link): Promise<string[]> {
+  async copy(link: MirrorLink): Promise<string[]> {
     const image = this.#deps.image();
     // A new feature level may allow schemas that could not be copied before.
     const changeId = `${image.mirrors.get(link.name)?.changeId} ${levelOf(image.features, METADATA_VERSION)}`;
@@ -155,7 +155,10 @@ export class SchemaCopy {
     // it copied.
     else
       for (const subject of subjectNames(image).filter((one) => mirrorOf(image, one) === link.name))
-        await this.#commit(link, subject, { ...NO_CHANGE, settings: new Map([[COPIED_BY, '']]) });
+        await this.#commit(link, subject, {
+          ...NO_CHANGE,
+          settings: new Map([[COPIED_BY_SETTING, '']]),
+        });
     const { warnings, blockers } = findingsOf(
       [...progress.subjects.values()].flatMap(({ problems }) => problems),
       new Set(
@@ -169,7 +172,7 @@ export class SchemaCopy {
     return [...warnings];
   }
 
-  subjectsMsOf({ name }: Link): number {
+  subjectsMsOf({ name }: MirrorLink): number {
     return this.#progress.get(name)?.subjectsMs ?? 0;
   }
 
@@ -180,7 +183,7 @@ export class SchemaCopy {
   async #atAnyUrl<Result>(
     mirror: string,
     registry: MirrorRegistry,
-    work: (get: Get) => Promise<Result>,
+    work: (get: GetJson) => Promise<Result>,
   ): Promise<Result> {
     const last = this.#lastUrls.get(mirror);
     const clients = [registry.url, ...registry.otherUrls]
@@ -200,18 +203,18 @@ export class SchemaCopy {
     throw new SourceError(failures.join('; '));
   }
 
-  async #round(link: Link, get: Get, progress: Progress): Promise<void> {
+  async #round(link: MirrorLink, get: GetJson, progress: Progress): Promise<void> {
     const { clock } = this.#deps;
     const { subjects } = progress;
     const beganMs = clock.monotonicMs();
     const isTurn = beganMs >= progress.nextTurnMs;
     progress.subjectsMs = 0;
-    const index = await readIndex(get);
+    const index = await fetchSchemaIds(get);
     const listedMs = clock.monotonicMs();
     for (const subject of subjects.keys())
       if (index?.has(subject) === false) subjects.delete(subject);
     const versionsOf = (subject: string): string => [...(index?.get(subject) ?? [])].join();
-    const { ownsSubject } = await otherTeams(this.#deps.image(), link);
+    const { ownsSubject } = await otherTeamsResources(this.#deps.image(), link);
     const due = new Set([
       ...[...(index?.keys() ?? [])].filter(
         (one) => subjects.get(one)?.versions !== versionsOf(one),
@@ -248,14 +251,14 @@ export class SchemaCopy {
    * `planned`, the topics that the mirror would have, makes it a dry run.
    */
   async #apply(
-    link: Link,
+    link: MirrorLink,
     remote: RemoteRegistry,
     planned?: ReadonlySet<string>,
   ): Promise<Problem[]> {
     const { freshness, image, schemaParser, threadBudget, random } = this.#deps;
     await Promise.all([schemaParser.loadFormats(), freshness.untilCurrent()]);
     let state = image();
-    const { ownsSubject } = await otherTeams(state, link, planned);
+    const { ownsSubject } = await otherTeamsResources(state, link, planned);
     const problems: Problem[] = [];
     const changes: [string, SubjectCopy][] = [];
     const plan = (subject: string, part: Partial<SubjectCopy>): void => {
@@ -304,7 +307,7 @@ export class SchemaCopy {
         // mirroring.
         const isEarly = error.code === 'UNSUPPORTED_VERSION' && contextOf(subject) !== '';
         problems.push({
-          ...(!isEarly && { topic: unqualified(subject).replace(/-[^-]+$/, '') }),
+          ...(!isEarly && { topic: unqualifiedSubject(subject).replace(/-[^-]+$/, '') }),
           subject,
           isClash,
           text: `schema ${versionText(one)} cannot be copied: ${error.message}`,
@@ -323,7 +326,7 @@ export class SchemaCopy {
     return this.#deps.schemaParser.parse(state, remote);
   }
 
-  async #commit(link: Link, subject: string, value: SubjectCopy): Promise<void> {
+  async #commit(link: MirrorLink, subject: string, value: SubjectCopy): Promise<void> {
     const { controller, access, callerFor } = this.#deps;
     const outcome = controller
       .alterSchemas({ subject, change: { case: 'copy', value } })
@@ -332,7 +335,7 @@ export class SchemaCopy {
           throw new ApiError('REQUEST_TIMED_OUT', `subject ${subject} was changed here meanwhile`);
       });
     await access.audited(
-      callerOf(link, callerFor),
+      mirrorCaller(link, callerFor),
       'copySchema',
       { subject, ...value, schema: value.schema?.id },
       outcome,
@@ -343,7 +346,7 @@ export class SchemaCopy {
    * Returns a function that reads JSON from the source's registry. Its errors never quote the
    * response body, or a user could read internal servers by giving their URL as the registry's.
    */
-  #client({ url, tls, authorization }: MirrorRegistry): Get {
+  #client({ url, tls, authorization }: MirrorRegistry): GetJson {
     const { registryGet } = this.#deps;
     if (registryGet === undefined)
       throw new SourceError('this broker cannot read other registries');
@@ -379,13 +382,13 @@ export class SchemaCopy {
  */
 function changedSettings(
   state: ClusterImage,
-  link: Link,
+  link: MirrorLink,
   { subjects, defaults }: RemoteRegistry,
   subject: string,
 ): Map<string, string> {
   const changed = new Map<string, string>();
   if (!isFollowed(state, subject) && mirrorOf(state, subject) !== link.name)
-    changed.set(COPIED_BY, link.name);
+    changed.set(COPIED_BY_SETTING, link.name);
   for (const name of ['compatibility', 'normalize'] as const) {
     const known: readonly string[] = SUBJECT_SETTINGS[name];
     const value =
@@ -403,7 +406,7 @@ function changedSettings(
  * cluster, which always has one. Only Relevo's topics have `schema.id.required`.
  */
 async function hasRegistry(
-  { source }: Link,
+  { source }: MirrorLink,
   [resourceName = '']: ReadonlySet<string>,
 ): Promise<boolean> {
   if ((await source.metadata(['_schemas'])).topics.get('_schemas')?.error === 'NONE') return true;
@@ -426,11 +429,11 @@ const highest = (ids: readonly number[]): number => ids.reduce((a, b) => Math.ma
  * always block. A schema that cannot be stored blocks only if its subject belongs to one of
  * `topics`.
  */
-function findingsOf(problems: readonly Problem[], topics: ReadonlySet<string>): Findings {
+function findingsOf(problems: readonly Problem[], topics: ReadonlySet<string>): MirrorFindings {
   const [warnings, blockers]: [string[], string[]] = [[], []];
   for (const { topic = '', text, isClash } of problems)
     (isClash || topics.has(topic) ? blockers : warnings).push(text);
-  return { warnings: abridged(warnings), blockers: abridged(blockers) };
+  return { warnings: abridgedList(warnings), blockers: abridgedList(blockers) };
 }
 
 function asSourceError(error: unknown): never {

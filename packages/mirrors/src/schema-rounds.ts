@@ -14,10 +14,10 @@ import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { BrokerCalls } from './broker-services.ts';
-import { coordinatorOf } from './link.ts';
-import type { Link } from './link.ts';
-import type { SchemaCopy } from './schema-copy.ts';
-import { firstSchemaUse } from './schema-use.ts';
+import { mirrorCoordinatorId } from './link.ts';
+import type { MirrorLink } from './link.ts';
+import type { SchemaSync } from './schema-copy.ts';
+import { firstOffsetNeedingSchema } from './schema-use.ts';
 
 /**
  * The pause between two rounds of copying schemas from the source's registry. It is `perRoundMs`
@@ -29,17 +29,17 @@ const DEADLINE_MS = 120_000;
 /** If copying schemas takes longer than this, records that have no schema id are mirrored without waiting. */
 const LATE_AFTER_MS = 5_000;
 
-interface SchemaRoundsDeps extends Pick<Ports, 'clock' | 'timers'> {
+interface SchemaSyncSchedulerDeps extends Pick<Ports, 'clock' | 'timers'> {
   readonly nodeId: BrokerId;
   readonly image: () => ClusterImage;
   readonly brokerCalls: BrokerCalls;
   readonly codecs: CompressionCodecs;
-  readonly schemaCopy: SchemaCopy;
+  readonly schemaCopy: SchemaSync;
 }
 
-export class SchemaRounds {
-  readonly #link: Link;
-  readonly #deps: SchemaRoundsDeps;
+export class SchemaSyncScheduler {
+  readonly #link: MirrorLink;
+  readonly #deps: SchemaSyncSchedulerDeps;
   readonly #turns = new Semaphore(1);
   readonly #requests = new Semaphore(1);
   #nextRequest: Promise<readonly string[]> | undefined;
@@ -51,7 +51,7 @@ export class SchemaRounds {
   #isLate = false;
   #isProbing = false;
 
-  constructor(link: Link, deps: SchemaRoundsDeps) {
+  constructor(link: MirrorLink, deps: SchemaSyncSchedulerDeps) {
     this.#link = link;
     this.#deps = deps;
   }
@@ -65,7 +65,7 @@ export class SchemaRounds {
   }
 
   get #coordinator(): BrokerId {
-    return coordinatorOf(this.#deps.image()) ?? this.#deps.nodeId;
+    return mirrorCoordinatorId(this.#deps.image()) ?? this.#deps.nodeId;
   }
 
   /** Runs the next schema sync on this broker. Rejects if another broker has become the mirror's coordinator. */
@@ -117,7 +117,7 @@ export class SchemaRounds {
   async limitOf(batches: Uint8Array, copiedTo: number, isCompacted: boolean): Promise<number> {
     if (copiedTo === Infinity || !(this.#isLate || isCompacted)) return copiedTo;
     if (this.#isLate && !this.#isProbing) void this.#probe();
-    return Math.max(copiedTo, await firstSchemaUse(batches, this.#deps.codecs));
+    return Math.max(copiedTo, await firstOffsetNeedingSchema(batches, this.#deps.codecs));
   }
 
   /** Tests whether schema syncs work again. Errors are ignored, since the mirror's coordinator reports them. */

@@ -3,7 +3,7 @@ import { BatchError } from '@relevo/record/batch-error';
 import { baseOffsetAt, readBatchHeader, sizeInBytesAt } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import { openRecords } from '@relevo/record/records';
+import { openRecordCursor } from '@relevo/record/records';
 import { SCHEMA_ID_HEADERS, schemaIdOf } from '@relevo/schema/framing';
 
 const HEADERS: readonly string[] = Object.values(SCHEMA_ID_HEADERS);
@@ -12,14 +12,14 @@ const HEADERS: readonly string[] = Object.values(SCHEMA_ID_HEADERS);
  * Returns the base offset of the first batch that may need a schema, or Infinity if none does. Binary
  * data that starts like a schema id counts, and so does a batch that cannot be read.
  */
-export async function firstSchemaUse(
+export async function firstOffsetNeedingSchema(
   batches: Uint8Array,
   codecs: CompressionCodecs,
 ): Promise<number> {
   for (let at = 0; at < batches.length; at += sizeInBytesAt(batches, at)) {
     try {
       if (readBatchHeader(batches, at).isControl) continue;
-      const record = await openRecords(batches, at, codecs, DECOMPRESSED_BYTES_MAX);
+      const record = await openRecordCursor(batches, at, codecs, DECOMPRESSED_BYTES_MAX);
       while (record.next())
         if (
           hasId(record.key) ||

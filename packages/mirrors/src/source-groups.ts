@@ -1,7 +1,7 @@
 /** Lists the consumer groups of a mirror's source cluster, and fetches their committed offsets. */
 import { errorCodeOf } from '@relevo/base/errors';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
-import { passing, refusalText } from '@relevo/domain/passing-states';
+import { markTransient, withRetryAdvice } from '@relevo/domain/passing-states';
 import {
   DescribeGroupsApi,
   FindCoordinatorApi,
@@ -16,7 +16,7 @@ import {
   offsetFetchRequest,
 } from '@relevo/kafka-protocol/gen/offset-fetch-request';
 import { groupBy, tryEach } from './copy-support.ts';
-import type { Link } from './link.ts';
+import type { MirrorLink } from './link.ts';
 import { isPermanentOffset } from './permanent-offsets.ts';
 import { SourceError } from './source/source.ts';
 
@@ -55,7 +55,7 @@ interface SourceOffset {
  * moves or is down, so the `expected` groups are also looked up by name.
  */
 export async function listGroups(
-  { source, selectsGroup }: Link,
+  { source, selectsGroup }: MirrorLink,
   failures: string[],
   expected: readonly string[] = [],
 ): Promise<ListedGroup[]> {
@@ -63,7 +63,8 @@ export async function listGroups(
   const before = await source.metadata([GROUPS_TOPIC]);
   await tryEach(before.nodes, failures, async (node) => {
     const { errorCode, groups } = await source.call(node, ListGroupsApi, () => listGroupsRequest());
-    if (errorCode !== 0) throw new SourceError(refusal(`the groups of broker ${node}`, errorCode));
+    if (errorCode !== 0)
+      throw new SourceError(sourceRefusalMessage(`the groups of broker ${node}`, errorCode));
     for (const { groupId: group, groupState, protocolType } of groups) {
       const hasMembers = !['Empty', 'Dead'].includes(groupState);
       listed.set(group, { group, node, hasMembers, isShare: protocolType === 'share' });
@@ -78,7 +79,7 @@ export async function listGroups(
         !before.nodes.includes(leader) || is?.[at]?.leaderEpoch !== leaderEpoch,
     )
   )
-    failures.push(passing('a group coordinator of the source is moving or down'));
+    failures.push(markTransient('a group coordinator of the source is moving or down'));
   for (const group of expected) {
     if (failures.length > 0 || listed.has(group)) continue;
     const { errorCode, nodeId } = await source.call(
@@ -87,7 +88,7 @@ export async function listGroups(
       () => findCoordinatorRequest({ key: group }),
       WITH_ONE_KEY,
     );
-    if (errorCode !== 0) failures.push(refusal(`group "${group}"`, errorCode));
+    if (errorCode !== 0) failures.push(sourceRefusalMessage(`group "${group}"`, errorCode));
     else listed.set(group, { group, node: nodeId, hasMembers: false, isShare: false });
   }
   return [...listed.values()].filter(({ group }) => selectsGroup(group));
@@ -97,7 +98,10 @@ export async function listGroups(
  * Returns those of the named groups that the mirror's user may not describe. ListGroups omits them
  * silently, but any broker refuses DescribeGroups for them, even if they do not exist.
  */
-export async function deniedGroups({ source }: Link, names: readonly string[]): Promise<string[]> {
+export async function deniedGroups(
+  { source }: MirrorLink,
+  names: readonly string[],
+): Promise<string[]> {
   const { groups } = await source.call('any', DescribeGroupsApi, () =>
     describeGroupsRequest({ groups: names }),
   );
@@ -112,7 +116,7 @@ export async function deniedGroups({ source }: Link, names: readonly string[]): 
  * those, that is added to `failures`, because no later call would copy the update.
  */
 export async function fetchOffsets(
-  { source }: Link,
+  { source }: MirrorLink,
   listed: readonly ListedGroup[],
   failures: string[],
   topics: ReadonlySet<string>,
@@ -141,7 +145,7 @@ export async function fetchOffsets(
             count === 1 ? response : response.groups.find(({ groupId }) => groupId === group);
           const code = answer?.errorCode ?? -1;
           if (code !== 0 && errorCodeOf(code) !== 'GROUP_ID_NOT_FOUND')
-            failures.push(refusal(`group "${group}"`, code));
+            failures.push(sourceRefusalMessage(`group "${group}"`, code));
           const offsets: SourceOffset[] = [];
           for (const { name: topic, partitions } of answer?.topics ?? []) {
             if (!topics.has(topic)) continue;
@@ -155,7 +159,8 @@ export async function fetchOffsets(
               if (errorCodeOf(errorCode) === 'UNSTABLE_OFFSET_COMMIT' && !final.has(topic))
                 continue;
               const isPermanent = isPermanentOffset(group, committedLeaderEpoch, metadata ?? '');
-              if (errorCode !== 0) failures.push(refusal(`group "${group}"`, errorCode));
+              if (errorCode !== 0)
+                failures.push(sourceRefusalMessage(`group "${group}"`, errorCode));
               else if (offset >= 0)
                 offsets.push({ topic, partition, offset, metadata: metadata ?? '', isPermanent });
             }
@@ -176,8 +181,8 @@ const ADVICE: Readonly<Record<string, string>> = {
   UNSTABLE_OFFSET_COMMIT: ': a transaction with its offsets is open',
 };
 
-export const refusal = (what: string, code: number): string =>
-  refusalText(
+export const sourceRefusalMessage = (what: string, code: number): string =>
+  withRetryAdvice(
     errorCodeOf(code),
     `the source answers ${errorCodeOf(code)} for ${what}${ADVICE[errorCodeOf(code)] ?? ''}`,
   );

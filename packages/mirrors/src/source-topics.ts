@@ -4,14 +4,19 @@ import { ZERO_UUID } from '@relevo/base/ids';
 import { FOLLOWED_SETTINGS, PINNED_SETTINGS } from '@relevo/controller/mirrors/mirror-rules';
 import { checkTopicSetting, describeTopicSettings } from '@relevo/controller/settings/topic-config';
 import { FROZEN_SETTING } from '@relevo/controller/topics/topic-state';
-import { refusalText } from '@relevo/domain/passing-states';
-import { CONTEXT_SETTING, contextSetTo } from '@relevo/domain/schema-contexts';
+import { withRetryAdvice } from '@relevo/domain/passing-states';
+import { CONTEXT_SETTING, parseContextSetting } from '@relevo/domain/schema-contexts';
 import { DescribeConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import { describeConfigsRequest } from '@relevo/kafka-protocol/gen/describe-configs-request';
 import type { DescribeConfigsResult } from '@relevo/kafka-protocol/gen/describe-configs-response';
-import type { Link } from './link.ts';
+import type { MirrorLink } from './link.ts';
 import { SourceError } from './source/source.ts';
-import type { Source, SourceBound, SourceMetadata, SourceTopic } from './source/source.ts';
+import type {
+  SourceCluster,
+  SourceOffsetKind,
+  SourceMetadata,
+  SourceTopic,
+} from './source/source.ts';
 
 const TOPICS_PER_REQUEST = 500;
 /** Kafka's codes in DescribeConfigs, for the resource type and for where a value comes from. */
@@ -26,9 +31,9 @@ const TIMESTAMP_DIFFERENCE = 'message.timestamp.difference.max.ms';
 /** The settings that tier a topic in Kafka, Confluent's server and Redpanda. */
 const TIERED = ['remote.storage.enable', 'confluent.tier.enable', 'redpanda.remote.write'];
 
-export const RECREATED = 'the topic was deleted and created again at the source';
+export const TOPIC_RECREATED_REASON = 'the topic was deleted and created again at the source';
 
-export interface SourceSettings {
+export interface SourceTopicSettings {
   readonly config: ReadonlyMap<string, string>;
   /** The settings of the source's topic that are not copied, as `name=value`. */
   readonly dropped: readonly string[];
@@ -38,7 +43,10 @@ export interface SourceSettings {
   readonly lacksContext?: boolean;
 }
 
-export const selectedTopics = ({ selectsTopic }: Link, { topics }: SourceMetadata): SourceTopic[] =>
+export const selectedTopics = (
+  { selectsTopic }: MirrorLink,
+  { topics }: SourceMetadata,
+): SourceTopic[] =>
   [...topics.values()]
     .filter(({ name, isInternal }) => !isInternal && selectsTopic(name))
     .sort((a, b) => (a.name < b.name ? -1 : 1));
@@ -46,19 +54,19 @@ export const selectedTopics = ({ selectsTopic }: Link, { topics }: SourceMetadat
 /**
  * Says why a topic of the source cannot be copied, or returns undefined if it exists with this id.
  */
-export function whyUnusable(
+export function unusableTopicReason(
   topic: SourceTopic | undefined,
   id: string | undefined,
 ): string | undefined {
   if (topic === undefined || topic.error === 'UNKNOWN_TOPIC_OR_PARTITION')
     return 'the source does not show the topic any more: keep the copy with "relevo mirror failover --topics", or delete it, though it may be the last copy';
   if (topic.error !== 'NONE')
-    return refusalText(
+    return withRetryAdvice(
       topic.error,
       `the source answers ${topic.error}: ${ERRORS[topic.error].meaning}`,
     );
   if (topic.id === id) return undefined;
-  if (topic.id !== ZERO_UUID && id !== ZERO_UUID) return RECREATED;
+  if (topic.id !== ZERO_UUID && id !== ZERO_UUID) return TOPIC_RECREATED_REASON;
   return 'the source has gained or lost topic ids, so this may be another topic: copy it again with "relevo mirror resync --topics"';
 }
 
@@ -66,10 +74,10 @@ export function whyUnusable(
  * Looks up one offset per partition in the source cluster: the log start, last stable offset or
  * high watermark, as `which` says. Returns them grouped by topic.
  */
-export async function boundsOf(
-  source: Source,
+export async function fetchSourceOffsets(
+  source: SourceCluster,
   topics: readonly SourceTopic[],
-  which: SourceBound,
+  which: SourceOffsetKind,
 ): Promise<Map<string, number[]>> {
   const offsets = await source.offsets(
     topics.flatMap(({ partitions }) => partitions),
@@ -84,10 +92,10 @@ export async function boundsOf(
  * Reads the topics' settings from the source, and returns a lookup by topic name. The lookup throws
  * for a topic that the source has not described.
  */
-export async function settingsOf(
-  source: Source,
+export async function readSourceTopicSettings(
+  source: SourceCluster,
   topics: readonly SourceTopic[],
-): Promise<(topic: string) => SourceSettings> {
+): Promise<(topic: string) => SourceTopicSettings> {
   const found = new Map<string, DescribeConfigsResult>();
   for (let at = 0; at < topics.length; at += TOPICS_PER_REQUEST) {
     const resources = topics.slice(at, at + TOPICS_PER_REQUEST).map(({ name }) => ({
@@ -109,7 +117,7 @@ export async function settingsOf(
         ? ": give the mirror's user the right DescribeConfigs on it"
         : '';
     throw new SourceError(
-      refusalText(
+      withRetryAdvice(
         code,
         `the source does not tell the settings of topic "${topic}" (${code})${advice}`,
       ),
@@ -117,7 +125,7 @@ export async function settingsOf(
   };
 }
 
-function followed({ resourceName, configs }: DescribeConfigsResult): SourceSettings {
+function followed({ resourceName, configs }: DescribeConfigsResult): SourceTopicSettings {
   const config = new Map<string, string>();
   const dropped: string[] = [];
   const sources = new Map(configs.map(({ name, configSource }) => [name, configSource]));
@@ -130,7 +138,7 @@ function followed({ resourceName, configs }: DescribeConfigsResult): SourceSetti
       if (FOLLOWED_SETTINGS.includes(name)) config.set(name, checkTopicSetting(name, value));
       // Copy the topic's schema registry context only if the source sets one. Kafka has no such
       // topic setting, so a value that a user has set on the copy must not be overwritten.
-      else if (name === CONTEXT_SETTING && contextSetTo(value) !== undefined)
+      else if (name === CONTEXT_SETTING && parseContextSetting(value) !== undefined)
         config.set(name, checkTopicSetting(name, value));
       else if (configSource === SET_ON_TOPIC) dropped.push(`${name}=${value}`);
     } catch (error) {

@@ -9,7 +9,7 @@ import type {
   MirrorEntry,
   MirroredTopic,
 } from '@relevo/controller/parts/mirrors';
-import { passing } from '@relevo/domain/passing-states';
+import { markTransient } from '@relevo/domain/passing-states';
 import type {
   MirrorStatus,
   MirroredPartitionStatus,
@@ -18,13 +18,13 @@ import type {
   MirrorHandover,
 } from '@relevo/rpc/gen/client/mirrors';
 import type { MirrorProgress, PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
-import { abridged, finding } from './copy-support.ts';
-import { offsetsText } from './leftovers.ts';
+import { abridgedList, formatFinding } from './copy-support.ts';
+import { formatOffsetCount } from './leftovers.ts';
 import { isPaused, resyncAdvice } from './link.ts';
-import type { Link } from './link.ts';
-import { definitionOf, redacted } from './mirror-definitions.ts';
+import type { MirrorLink } from './link.ts';
+import { decodeMirrorDefinition, redactedDefinition } from './mirror-definitions.ts';
 
-export interface ClusterProgress {
+export interface MirrorClusterProgress {
   readonly reports: readonly MirrorProgress[];
   /** Returns a partition's progress, or undefined if its leader has not reported. */
   readonly partitionAt: (topicId: string, partition: number) => PartitionProgress | undefined;
@@ -34,18 +34,18 @@ export interface ClusterProgress {
  * Returns how many offsets a partition's copy is behind the source. It is -1 if either end is
  * unknown, or if the copy has passed the source's last known end.
  */
-export function lagOf(
+export function partitionLag(
   { endOffset, sourceEndOffset }: Pick<PartitionProgress, 'endOffset' | 'sourceEndOffset'>,
   { startOffset }: MirrorCheckpoint,
 ): number {
   return endOffset < 0 ? -1 : Math.max(sourceEndOffset - Math.max(endOffset, startOffset), -1);
 }
 
-export function statusOf(
+export function mirrorStatus(
   image: ClusterImage,
   mirror: MirrorEntry,
-  link: Link,
-  progress: ClusterProgress,
+  link: MirrorLink,
+  progress: MirrorClusterProgress,
 ): MirrorStatus {
   const { name, sourceClusterId } = mirror;
   const { reports } = progress;
@@ -75,25 +75,27 @@ export function statusOf(
     lag,
     topics,
     moment: momentOf(image, link),
-    definition: redacted(definitionOf(mirror)),
+    definition: redactedDefinition(decodeMirrorDefinition(mirror)),
     problems: [
       ...reports.flatMap(({ problems }) => problems),
       ...[...stranded].map(
         ([topic, count]) =>
-          `topic "${topic}" has ${offsetsText(count)} at the source that the promotion left behind: stop its producers there, and write those records here`,
+          `topic "${topic}" has ${formatOffsetCount(count)} at the source that the promotion left behind: stop its producers there, and write those records here`,
       ),
-      ...abridged(reports.flatMap(({ strandedGroups }) => strandedGroups)),
+      ...abridgedList(reports.flatMap(({ strandedGroups }) => strandedGroups)),
     ],
     warnings: [
       ...reports.flatMap(({ warnings }) => warnings),
       // A group that still has members in the source cluster causes only a warning, because a
       // stopped consumer remains a member until its session times out.
-      ...abridged(reports.flatMap(({ lingeringGroups }) => lingeringGroups)),
-      ...finding(
+      ...abridgedList(reports.flatMap(({ lingeringGroups }) => lingeringGroups)),
+      ...formatFinding(
         'these topics are no longer selected, so a failover keeps their old copies, which do not fit its moment',
         open.map((one) => one.name).filter((topic) => !link.selectsTopic(topic)),
       ),
-      ...finding('the lag includes partitions that have no copy here yet, in', [...waiting.keys()]),
+      ...formatFinding('the lag includes partitions that have no copy here yet, in', [
+        ...waiting.keys(),
+      ]),
     ],
     bytesPerSecond: reports.reduce((sum, one) => sum + one.bytesPerSecond, 0),
     timeLeftMs: lag < 0 || waiting.size > 0 || times.includes(-1) ? -1 : Math.max(0, ...times),
@@ -103,8 +105,8 @@ export function statusOf(
 function topicStatus(
   image: ClusterImage,
   entry: MirroredTopic,
-  link: Link,
-  { partitionAt }: ClusterProgress,
+  link: MirrorLink,
+  { partitionAt }: MirrorClusterProgress,
 ): Omit<MirroredTopicStatus, 'stranded'> {
   const { topicId, name, phase } = entry;
   const topic = image.topicsById.get(topicId);
@@ -121,7 +123,7 @@ function topicStatus(
       placement.leader === NO_BROKER && !isNeverLed(placement) && phase !== 'promoted';
     return [
       isOffline
-        ? { ...status, problem: passing(`it has no leader here: ${whyNoLeader(placement)}`) }
+        ? { ...status, problem: markTransient(`it has no leader here: ${whyNoLeader(placement)}`) }
         : status,
     ];
   });
@@ -144,7 +146,7 @@ function topicStatus(
 /** Returns the point in time to which a failover would roll the mirrored topics back, if there is one. */
 function momentOf(
   image: ClusterImage,
-  { name: mirror, selectsTopic }: Link,
+  { name: mirror, selectsTopic }: MirrorLink,
 ): FailoverMoment | undefined {
   const { timeMs = -1 } = image.mirrorMoments.get(mirror) ?? {};
   const topics = topicsOfMirror(image, mirror).filter(
@@ -181,7 +183,7 @@ function partitionStatus(
     skipped,
     aborted,
     isStopped,
-    lag: lagOf({ endOffset, sourceEndOffset }, checkpoint),
+    lag: partitionLag({ endOffset, sourceEndOffset }, checkpoint),
     problem: isStopped ? resyncAdvice(mirror, stopReason) : failure,
   };
 }

@@ -14,11 +14,11 @@ import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { int64At } from '@relevo/record/ints';
 import { verifyCrc } from '@relevo/record/validate';
-import type { SourceRead } from './source/source.ts';
+import type { SourceFetchResult } from './source/source.ts';
 
 const STEPS_PER_TURN = 1_000;
 
-export interface StorableDeps extends Pick<Ports, 'timers' | 'crc32c'> {
+export interface BatchRewriteDeps extends Pick<Ports, 'timers' | 'crc32c'> {
   readonly codecs: CompressionCodecs;
 }
 
@@ -26,7 +26,10 @@ export interface StorableDeps extends Pick<Ports, 'timers' | 'crc32c'> {
  * Rewrites the batches in `reads` whose base timestamp the log cannot store. A batch that cannot be
  * converted is left unchanged, so that later validation refuses it and reports its offset.
  */
-export async function makeStorable(reads: SourceRead[], deps: StorableDeps): Promise<void> {
+export async function rewriteUnstorableBatches(
+  reads: SourceFetchResult[],
+  deps: BatchRewriteDeps,
+): Promise<void> {
   const steps = { count: 0 };
   for (const [index, read] of reads.entries()) {
     if (read.kind !== 'records') continue;
@@ -56,9 +59,10 @@ export async function makeStorable(reads: SourceRead[], deps: StorableDeps): Pro
 async function rebased(
   batch: Uint8Array,
   steps: { count: number },
-  { codecs, crc32c, timers }: StorableDeps,
+  { codecs, crc32c, timers }: BatchRewriteDeps,
 ): Promise<Uint8Array> {
-  const { compression, recordCount, maxTimestamp, ...header } = layout.readSentHeader(batch);
+  const { compression, recordCount, maxTimestamp, ...header } =
+    layout.readProducedBatchHeader(batch);
   if (!verifyCrc(batch, 0, batch.length, crc32c)) throw new BatchError('BAD_CRC', 'CRC mismatch');
   const head = Uint8Array.from(batch.subarray(0, layout.BATCH_OVERHEAD));
   const fields = new DataView(head.buffer);

@@ -3,15 +3,15 @@
  * topic may read `TOPIC-key` and `TOPIC-value` in its context, so it must not be another team's.
  */
 import type { ClusterImage } from '@relevo/controller/image';
-import { closedContexts, contextOfTopic } from '@relevo/controller/schemas/contexts';
+import { forbiddenContexts, contextOfTopic } from '@relevo/controller/schemas/contexts';
 import { hasSubject } from '@relevo/controller/schemas/lookups';
-import { CONTEXT_SETTING, contextSetTo } from '@relevo/domain/schema-contexts';
+import { CONTEXT_SETTING, parseContextSetting } from '@relevo/domain/schema-contexts';
 import type { LocalAcls } from './broker-services.ts';
-import { finding } from './copy-support.ts';
-import type { Link } from './link.ts';
-import { otherTeams } from './living-here.ts';
-import { settingsOf } from './source-topics.ts';
-import type { SourceSettings } from './source-topics.ts';
+import { formatFinding } from './copy-support.ts';
+import type { MirrorLink } from './link.ts';
+import { otherTeamsResources } from './living-here.ts';
+import { readSourceTopicSettings } from './source-topics.ts';
+import type { SourceTopicSettings } from './source-topics.ts';
 import type { SourceTopic } from './source/source.ts';
 
 export interface TopicContextsDeps {
@@ -20,14 +20,14 @@ export interface TopicContextsDeps {
 }
 
 /** Reads the topics' settings at the source, and leaves out the contexts of other teams. */
-export async function settingsForCopies(
+export async function settingsForMirroredTopics(
   { image, acls }: TopicContextsDeps,
-  link: Link,
+  link: MirrorLink,
   topics: readonly SourceTopic[],
-): Promise<(topic: string) => SourceSettings> {
-  const settings = await settingsOf(link.source, topics);
+): Promise<(topic: string) => SourceTopicSettings> {
+  const settings = await readSourceTopicSettings(link.source, topics);
   if (!acls.isEnforced()) return settings;
-  const { ownsSubject } = await otherTeams(
+  const { ownsSubject } = await otherTeamsResources(
     image(),
     link,
     topics.map(({ name }) => name),
@@ -37,23 +37,23 @@ export async function settingsForCopies(
   return (topic) => {
     const theirs = settings(topic);
     const config = new Map(theirs.config);
-    const context = contextSetTo(config.get(CONTEXT_SETTING));
+    const context = parseContextSetting(config.get(CONTEXT_SETTING));
     if (!context || context === contextOfTopic(image(), topic)) return theirs;
-    if (!closedContexts(image(), topic, isMirrored).has(context)) return theirs;
+    if (!forbiddenContexts(image(), topic, isMirrored).has(context)) return theirs;
     config.delete(CONTEXT_SETTING);
     return { ...theirs, config, lacksContext: true };
   };
 }
 
 /** Returns a warning that names the topics whose schema context is not copied. */
-export async function contextWarnings(
+export async function schemaContextWarnings(
   deps: TopicContextsDeps,
-  link: Link,
+  link: MirrorLink,
   topics: readonly SourceTopic[],
 ): Promise<string[]> {
   if (!deps.acls.isEnforced()) return [];
-  const settings = await settingsForCopies(deps, link, topics);
-  return finding(
+  const settings = await settingsForMirroredTopics(deps, link, topics);
+  return formatFinding(
     `these topics do not get the source's schema context while it belongs to this cluster's own subjects; if they may use it, set ${CONTEXT_SETTING} here`,
     topics.flatMap(({ name, error }) =>
       error === 'NONE' && settings(name).lacksContext ? name : [],

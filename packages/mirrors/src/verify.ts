@@ -16,18 +16,18 @@ import { BatchError } from '@relevo/record/batch-error';
 import { endOffsetOf } from '@relevo/record/validate';
 import { verifiedPartition } from '@relevo/rpc/gen/client/mirrors';
 import type { VerifiedPartition } from '@relevo/rpc/gen/client/mirrors';
-import type { Fetched, Leaders, LogOffsets } from './broker-services.ts';
+import type { PartitionFetchResult, LeaderCalls, LogOffsets } from './broker-services.ts';
 import { compareLogs } from './comparison/compare-logs.ts';
-import type { Finding, Side } from './comparison/compare-logs.ts';
-import type { ComparedLog, CursorDeps } from './comparison/log-cursor.ts';
-import { offsetsText } from './leftovers.ts';
-import { isPaused, whyHalted } from './link.ts';
-import type { Link } from './link.ts';
-import { boundsOf, selectedTopics } from './source-topics.ts';
+import type { LogDifference, ComparisonSide } from './comparison/compare-logs.ts';
+import type { ComparedLog, LogCursorDeps } from './comparison/log-cursor.ts';
+import { formatOffsetCount } from './leftovers.ts';
+import { isPaused, haltReason } from './link.ts';
+import type { MirrorLink } from './link.ts';
+import { fetchSourceOffsets, selectedTopics } from './source-topics.ts';
 import { SourceError } from './source/source.ts';
-import type { SourcePartition, SourceRead, SourceTopic } from './source/source.ts';
-import { makeStorable } from './storable-batches.ts';
-import type { StorableDeps } from './storable-batches.ts';
+import type { SourcePartition, SourceFetchResult, SourceTopic } from './source/source.ts';
+import { rewriteUnstorableBatches } from './storable-batches.ts';
+import type { BatchRewriteDeps } from './storable-batches.ts';
 
 const PROGRESS_MS = 1_000;
 const RETRY_MS = 60_000;
@@ -41,11 +41,11 @@ const PARTITIONS_PER_REQUEST = 100;
 /** The most attempts to compare one partition. Concurrent retention or compaction can spoil an attempt. */
 const ATTEMPTS_MAX = 10;
 
-export interface VerifyDeps extends CursorDeps {
-  readonly codecs: StorableDeps['codecs'];
+export interface MirrorVerifyDeps extends LogCursorDeps {
+  readonly codecs: BatchRewriteDeps['codecs'];
   readonly clock: Clock;
   readonly image: () => ClusterImage;
-  readonly leaders: Leaders;
+  readonly leaders: LeaderCalls;
   readonly offsets: LogOffsets;
 }
 
@@ -54,13 +54,13 @@ export interface VerifyDeps extends CursorDeps {
  * Throws at the end if a comparison was inconclusive. With `needsAll`, a source topic that should
  * be mirrored but does not exist here is reported as a difference.
  */
-export async function* verifyTopics(
-  deps: VerifyDeps,
-  link: Link,
+export async function* verifyMirroredTopics(
+  deps: MirrorVerifyDeps,
+  link: MirrorLink,
   topics: readonly MirroredTopic[],
   needsAll: boolean,
 ): AsyncGenerator<VerifiedPartition> {
-  const run = new Verification(deps, link);
+  const run = new MirrorVerification(deps, link);
   const results = run.results(topics, needsAll);
   try {
     for (let next = results.next(); ;) {
@@ -84,18 +84,18 @@ interface Task {
   /**
    * The first fetch response from the source and from the copy, at the start of the compared range.
    */
-  fetched: Partial<Record<Side, SourceRead | Fetched | undefined>>;
+  fetched: Partial<Record<ComparisonSide, SourceFetchResult | PartitionFetchResult | undefined>>;
 }
 
-class Verification {
+class MirrorVerification {
   current: VerifiedPartition | undefined;
   isStopped = false;
-  readonly #deps: VerifyDeps;
-  readonly #link: Link;
+  readonly #deps: MirrorVerifyDeps;
+  readonly #link: MirrorLink;
   readonly #atSource = new Map<string, SourceTopic | undefined>();
   #nextFetchMs = 0;
 
-  constructor(deps: VerifyDeps, link: Link) {
+  constructor(deps: MirrorVerifyDeps, link: MirrorLink) {
     [this.#deps, this.#link] = [deps, link];
   }
 
@@ -157,7 +157,7 @@ class Verification {
     const lacking = selected.filter(({ name }) => !known.has(name));
     if (!this.#deps.image().mirrors.get(link.name)?.isClosed)
       return lacking.map(({ name }) => name);
-    const ends = await boundsOf(link.source, lacking, 'latest');
+    const ends = await fetchSourceOffsets(link.source, lacking, 'latest');
     return [...ends].flatMap(([name, offsets]) => (offsets.some((end) => end > 0) ? name : []));
   }
 
@@ -165,12 +165,12 @@ class Verification {
   #leftBehind({ entry, report: { partition, endOffset, lag } }: Task): string {
     if (lag === 0) return '';
     const [image, link] = [this.#deps.image(), this.#link];
-    const text = `the copy lacks ${offsetsText(lag)} from ${endOffset} on`;
+    const text = `the copy lacks ${formatOffsetCount(lag)} from ${endOffset} on`;
     if (entry.phase === 'promoted')
       return `${text}, stranded at the source by the promotion or failover`;
     const isStopped = checkpointOf(image, entry.topicId, partition).stopReason !== '';
     return isStopped || !link.selectsTopic(entry.name)
-      ? `${text}: ${whyHalted(image, link, entry)}`
+      ? `${text}: ${haltReason(image, link, entry)}`
       : '';
   }
 
@@ -229,7 +229,7 @@ class Verification {
     await this.#fetch('copy', filled);
   }
 
-  async #compare(task: Task): Promise<Finding | undefined> {
+  async #compare(task: Task): Promise<LogDifference | undefined> {
     const policy = this.#deps
       .image()
       .topicsById.get(task.entry.topicId)
@@ -240,7 +240,7 @@ class Verification {
       isCompacted: policy?.includes('compact') ?? false,
       progress: task.report,
     };
-    let before: Finding | undefined;
+    let before: LogDifference | undefined;
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       if (attempt > 0) await this.#retrying([task], (some) => this.#prepare(some));
       if (task.report.difference !== '') return undefined;
@@ -261,9 +261,9 @@ class Verification {
     return { kind: 'unknown', text: 'its records are removed faster than they are compared' };
   }
 
-  #logOf(side: Side, task: Task): ComparedLog {
+  #logOf(side: ComparisonSide, task: Task): ComparedLog {
     const read = async (offset: number): Promise<Uint8Array> => {
-      const batchesOf = (answer: Task['fetched'][Side]): Uint8Array | undefined =>
+      const batchesOf = (answer: Task['fetched'][ComparisonSide]): Uint8Array | undefined =>
         answer?.kind === 'records' && (endOffsetOf(answer.batches) ?? 0) > offset
           ? answer.batches
           : undefined;
@@ -285,7 +285,7 @@ class Verification {
     };
   }
 
-  async #fetch(side: Side, tasks: readonly Task[], from?: number): Promise<void> {
+  async #fetch(side: ComparisonSide, tasks: readonly Task[], from?: number): Promise<void> {
     const { clock, timers, leaders, image } = this.#deps;
     const rate = this.#link.options.bytesPerSecond || Infinity;
     const maxBytes = Math.min(READ_BYTES, rate);
@@ -334,14 +334,18 @@ class Verification {
         maxBytes,
         partitionMaxBytes,
       });
-      await makeStorable(answers, this.#deps);
+      await rewriteUnstorableBatches(answers, this.#deps);
       led.forEach(({ fetched }, index) => (fetched.source = answers[index]));
       for (const one of answers)
         if (one.kind === 'records') this.#nextFetchMs += (1_000 * one.batches.length) / rate;
     }
   }
 
-  #offsets(side: Side, tasks: readonly Task[], which: 'earliest' | 'latest'): Promise<number[]> {
+  #offsets(
+    side: ComparisonSide,
+    tasks: readonly Task[],
+    which: 'earliest' | 'latest',
+  ): Promise<number[]> {
     if (side === 'source')
       return this.#link.source.offsets(
         tasks.map((task) => this.#partitionOf(task)),

@@ -13,8 +13,8 @@ import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import { signForMsk } from '@relevo/runtime/msk-signer';
 import { World } from '@relevo/simulation/world';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { AclCopy } from '#compiled/acl-copy';
-import { redacted } from '#compiled/mirror-definitions';
+import { AclSync } from '#compiled/acl-copy';
+import { redactedDefinition } from '#compiled/mirror-definitions';
 import { KafkaSource } from '#compiled/source/kafka-source';
 
 const ORDERS = { topic: 'orders', topicId: 'AAAAAAAAAAAAAAAAAAAABA', leader: 1, leaderEpoch: 7 };
@@ -248,7 +248,7 @@ scenario(
 );
 
 scenario('a source without the API for ACLs is refused only with --acls', async (_, source) => {
-  const copy = new AclCopy({ image: () => ({ credentials: new Map() }) } as never);
+  const copy = new AclSync({ image: () => ({ credentials: new Map() }) } as never);
   const check = (acls: boolean) => copy.check({ source, options: { acls } } as never, new Set());
   const { warnings, blockers } = await check(false);
   expect([warnings.at(-1), blockers]).toEqual([expect.stringContaining('only with --acls'), []]);
@@ -336,11 +336,13 @@ scenario("a login with keys has the signature of Amazon's library", async (peer,
     version: '2020_10_22',
     'user-agent': 'relevo',
   });
-  expect(redacted(mirrorDefinition({ source: mirrorSource(KEYS) })).source).toMatchObject({
-    password: '',
-    awsSessionToken: '',
-    isRedacted: true,
-  });
+  expect(redactedDefinition(mirrorDefinition({ source: mirrorSource(KEYS) })).source).toMatchObject(
+    {
+      password: '',
+      awsSessionToken: '',
+      isRedacted: true,
+    },
+  );
 });
 
 scenario("only listed and verified hosts get the brokers' own identity", async (peer, _, ports) => {

@@ -1,7 +1,7 @@
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
-import { SchemaRounds } from '#compiled/schema-rounds';
+import { SchemaSyncScheduler } from '#compiled/schema-rounds';
 
 test('the last fraction of a pause between rounds is no busy wait', async () => {
   const world = new World({ seed: 1 });
@@ -12,7 +12,7 @@ test('the last fraction of a pause between rounds is no busy wait', async () => 
       copy: () => Promise.resolve(copiedMs.push(clock.monotonicMs())),
       subjectsMsOf: () => 0,
     };
-    const rounds = new SchemaRounds(
+    const rounds = new SchemaSyncScheduler(
       { name: 'other', registry: {} },
       { clock, timers, nodeId: 0, image: () => EMPTY_IMAGE, schemaCopy },
     );
@@ -37,7 +37,7 @@ test('two brokers do not wait for each other when the coordinator changes back',
       brokerCalls: { call: (id) => rounds[id].next() },
     };
     const link = { name: 'other', registry: {} };
-    const rounds = [0, 1].map((nodeId) => new SchemaRounds(link, { ...deps, nodeId }));
+    const rounds = [0, 1].map((nodeId) => new SchemaSyncScheduler(link, { ...deps, nodeId }));
     await rounds[1].next();
     const asked = rounds[0].next().catch(() => rounds[0].next());
     // Broker 1 is in its pause when broker 0 becomes the coordinator.

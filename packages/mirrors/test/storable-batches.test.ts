@@ -5,7 +5,7 @@ import { verifyCrc } from '@relevo/record/validate';
 import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { expect, test } from 'vitest';
-import { makeStorable } from '#compiled/storable-batches';
+import { rewriteUnstorableBatches } from '#compiled/storable-batches';
 
 const STORED = {
   before1970:
@@ -21,7 +21,7 @@ const STORED = {
 
 async function converted(stored: string) {
   const reads = [{ kind: 'records', batches: Buffer.from(stored, 'base64') }];
-  await makeStorable(reads, { codecs, crc32c });
+  await rewriteUnstorableBatches(reads, { codecs, crc32c });
   return Buffer.from(reads[0].batches);
 }
 

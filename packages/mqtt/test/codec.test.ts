@@ -1,7 +1,7 @@
 /** The codec against mqtt-packet, and the framing. */
-import { decode, decodeConnect } from '#compiled/door/decode';
-import { Encoder } from '#compiled/door/encode';
-import { Framer } from '#compiled/door/framer';
+import { decodePacket, decodeConnect } from '#compiled/door/decode';
+import { PacketEncoder } from '#compiled/door/encode';
+import { PacketFramer } from '#compiled/door/framer';
 import { WriteBatch } from '#compiled/door/write-batch';
 import fc from 'fast-check';
 import { generate, parser } from 'mqtt-packet';
@@ -64,7 +64,7 @@ function parsed(packet: Uint8Array) {
 test('a message and a will are read as mqtt-packet has written them', () => {
   fc.assert(
     fc.property(messages, packetId, (message, id) => {
-      const packet = decode(generate(publish(message, id), V5), '5');
+      const packet = decodePacket(generate(publish(message, id), V5), '5');
       expect(comparable(packet.message)).toEqual(comparable(message));
       expect(packet.packetId).toBe(message.qos === 0 ? 0 : id);
       const will = theirs(message);
@@ -101,7 +101,7 @@ test('each receiver of one message gets the bytes that mqtt-packet writes for it
       const batch = new WriteBatch();
       const expected = all.map((one) => {
         batch.addPublish(
-          new Encoder(one.version).publish({ ...one, message }),
+          new PacketEncoder(one.version).publish({ ...one, message }),
           one.qos && one.packetId,
         );
         const packet = publish({ ...message, ...one }, one.packetId);
@@ -127,11 +127,11 @@ test('user properties keep their order, and empty values', () => {
     ['1', 'x'],
     ['b', 'y'],
   ];
-  const { head } = new Encoder('5').publish({
+  const { head } = new PacketEncoder('5').publish({
     ...PLAIN,
     message: { name: 'a', payload: Buffer.of(), userProperties },
   });
-  expect(decode(head, '5').message.userProperties).toEqual(userProperties);
+  expect(decodePacket(head, '5').message.userProperties).toEqual(userProperties);
 });
 
 test('headers that MQTT cannot carry do not make a packet invalid', () => {
@@ -144,7 +144,7 @@ test('headers that MQTT cannot carry do not make a packet invalid', () => {
       ['binary', '\0\n'],
     ],
   };
-  expect(parsed(new Encoder('5').publish({ ...PLAIN, message }).head).properties).toEqual({
+  expect(parsed(new PacketEncoder('5').publish({ ...PLAIN, message }).head).properties).toEqual({
     userProperties: { binary: '\ufffd\ufffd' },
   });
 });
@@ -158,7 +158,7 @@ test('the options of a subscription', () => {
     { cmd: 'subscribe', messageId: 1, subscriptions, properties: { subscriptionIdentifier: 300 } },
     V5,
   );
-  expect(decode(packet, '5').requests).toEqual([
+  expect(decodePacket(packet, '5').requests).toEqual([
     {
       filter: 'a/+',
       qos: 2,
@@ -180,7 +180,9 @@ test('the options of a subscription', () => {
 
 test('a client gets no packet above its maximum, and reason strings only if it wants them', () => {
   const refusal = (properties) =>
-    parsed(new Encoder('5', properties).acknowledge('puback', 258, 'notAuthorized', 'why not'));
+    parsed(
+      new PacketEncoder('5', properties).acknowledge('puback', 258, 'notAuthorized', 'why not'),
+    );
   expect(refusal({})).toMatchObject({
     messageId: 258,
     reasonCode: 0x87,
@@ -189,8 +191,8 @@ test('a client gets no packet above its maximum, and reason strings only if it w
   expect(refusal({ maximumPacketSize: 10 }).properties).toBeUndefined();
   expect(refusal({ wantsProblems: false }).properties).toBeUndefined();
   const delivery = { ...PLAIN, message: { name: 'a', payload: Buffer.alloc(3000) } };
-  expect(new Encoder('5', { maximumPacketSize: 3007 }).publish(delivery)).toBeDefined();
-  expect(new Encoder('5', { maximumPacketSize: 3006 }).publish(delivery)).toBeUndefined();
+  expect(new PacketEncoder('5', { maximumPacketSize: 3007 }).publish(delivery)).toBeDefined();
+  expect(new PacketEncoder('5', { maximumPacketSize: 3006 }).publish(delivery)).toBeUndefined();
 });
 
 test('packets are found wherever the stream is cut, and later bytes do not change them', () => {
@@ -198,7 +200,7 @@ test('packets are found wherever the stream is cut, and later bytes do not chang
     fc.property(fc.array(messages), fc.constantFrom(3, 127, 5000, 65_536), (all, step) => {
       const packets = all.map((message) => generate(publish(message, 1), V5));
       const stream = Buffer.concat(packets);
-      const framer = new Framer();
+      const framer = new PacketFramer();
       const found = [];
       for (let at = 0; at < stream.length; at += step) {
         framer.push(stream.subarray(at, at + step));

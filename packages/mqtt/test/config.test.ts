@@ -1,4 +1,4 @@
-import { mqttRules } from '@relevo/node/config/mqtt-config';
+import { parseMqttTopicRules } from '@relevo/node/config/mqtt-config';
 import { resolveConfig } from '@relevo/node/config/node-config';
 import { expect, test } from 'vitest';
 
@@ -45,7 +45,7 @@ test.for(['mqtts', 'wss', 'SSL'])('a listener called %s needs TLS', (name) => {
 });
 
 test('rules keep their order, and a filter may have an equals sign', () => {
-  expect(mqttRules(configWith({ 'mqtt.topics': 'a/k=v/+=one, a/# = two' }))).toEqual([
+  expect(parseMqttTopicRules(configWith({ 'mqtt.topics': 'a/k=v/+=one, a/# = two' }))).toEqual([
     { filter: 'a/k=v/+', topic: 'one' },
     { filter: 'a/#', topic: 'two' },
   ]);

@@ -1,5 +1,10 @@
-import { covers, isMqttFilter, overlap, parseSubscription } from '@relevo/domain/mqtt-names';
-import { FilterTree } from '#compiled/services/filter-tree';
+import {
+  filterCovers,
+  isMqttFilter,
+  filtersOverlap,
+  parseSubscription,
+} from '@relevo/domain/mqtt-names';
+import { TopicFilterTrie } from '#compiled/services/filter-tree';
 import { expect, test } from 'vitest';
 
 const paths = (levels: string[], depth: number): string[] =>
@@ -27,28 +32,28 @@ test('filters match, cover and overlap as the sets of their names do', () => {
   const sets = filters.map((filter) => ({ filter, own: new Set(namesOf(filter)) }));
   for (const { filter, own } of sets) {
     expect(
-      names.filter((name) => covers(filter, name)),
+      names.filter((name) => filterCovers(filter, name)),
       filter,
     ).toEqual([...own]);
     const wrong = sets.filter((other) => {
       const common = [...other.own].filter((name) => own.has(name)).length;
-      if (covers(filter, other.filter) && common < other.own.size) return true;
-      return common > 0 && !overlap(filter, other.filter);
+      if (filterCovers(filter, other.filter) && common < other.own.size) return true;
+      return common > 0 && !filtersOverlap(filter, other.filter);
     });
     expect(
       wrong.map((other) => other.filter),
       filter,
     ).toEqual([]);
   }
-  expect([overlap('a/+', 'b/#'), overlap('a/+', 'a'), overlap('#', '$s/a')]).toEqual([
-    false,
-    false,
-    false,
-  ]);
+  expect([
+    filtersOverlap('a/+', 'b/#'),
+    filtersOverlap('a/+', 'a'),
+    filtersOverlap('#', '$s/a'),
+  ]).toEqual([false, false, false]);
 });
 
 test('the tree finds each matching filter once, also after others were deleted', () => {
-  const tree = new FilterTree();
+  const tree = new TopicFilterTrie();
   const values = filters.map((filter) => ({ filter }));
   for (const value of values) tree.add(value);
   for (const deleted of [[], values.filter((_, at) => at % 3 > 0)]) {
@@ -57,7 +62,7 @@ test('the tree finds each matching filter once, also after others were deleted',
       const found: string[] = [];
       tree.match(name, ({ filter }) => found.push(filter));
       const wanted = values.filter(
-        (value) => !deleted.includes(value) && covers(value.filter, name),
+        (value) => !deleted.includes(value) && filterCovers(value.filter, name),
       );
       expect(found.toSorted(), name).toEqual(wanted.map(({ filter }) => filter).toSorted());
     }

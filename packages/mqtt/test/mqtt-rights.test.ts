@@ -1,8 +1,8 @@
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { replay } from '@relevo/controller/replay';
 import { decideAlterSecurity } from '@relevo/controller/cluster/security-commands';
-import { aclOf, bindingOf, matches } from '@relevo/kafka-protocol/acl-bindings';
-import { Access } from '@relevo/services/core/access';
+import { aclOf, bindingOf, matchesAclFilter } from '@relevo/kafka-protocol/acl-bindings';
+import { AccessControl } from '@relevo/services/core/access';
 import { AclAuthorizer } from '@relevo/services/security/acl-authorizer';
 import { aclRecord } from '@relevo/services/security/security-records';
 import { MqttRights } from '#compiled/services/rights';
@@ -34,7 +34,7 @@ function under(
   const records = rules.split(' ').map((text) => rule(text, more));
   const { image } = replay(EMPTY_IMAGE, records, { index: 1, term: 1 });
   const config = { 'super.users': 'User:root', 'allow.everyone.if.no.acl.found': isOpen };
-  const access = new Access(new AclAuthorizer(config, () => image));
+  const access = new AccessControl(new AclAuthorizer(config, () => image));
   const rights = new MqttRights({ access });
   const caller = { principal: { kind: 'user', name: user }, clientId, host: '10.0.0.7' };
   return {
@@ -126,7 +126,7 @@ test("Kafka's protocol neither matches nor makes them", () => {
     operation: 1,
     permissionType: 1,
   };
-  expect(['a', '@a'].filter((text) => matches(any, rule(text)))).toEqual(['@a']);
+  expect(['a', '@a'].filter((text) => matchesAclFilter(any, rule(text)))).toEqual(['@a']);
   expect(() => aclOf({ ...bindingOf(rule('a')), resourcePatternType: 3 })).toThrow(
     'type of resource',
   );

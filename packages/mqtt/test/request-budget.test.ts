@@ -1,9 +1,10 @@
-import { ProducerGate } from '@relevo/services/core/producer-gate';
+import { ProducerBackpressure } from '@relevo/services/core/producer-gate';
 import { RequestBudget } from '#compiled/door/request-budget';
 import { expect, test } from 'vitest';
 
 const MIB = 1024 * 1024;
-const gateOf = (bytes: number) => new ProducerGate(bytes, { clock: { monotonicMs: () => 0 } });
+const gateOf = (bytes: number) =>
+  new ProducerBackpressure(bytes, { clock: { monotonicMs: () => 0 } });
 
 function fill(budget: RequestBudget, requester, bytes: number): number {
   let count = 0;

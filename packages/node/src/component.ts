@@ -10,7 +10,7 @@ export type HttpHandler = (
 ) => void;
 
 /** A subsystem of a node, which is started and stopped with the node. */
-export interface Component {
+export interface NodeComponent {
   readonly name: string;
   /** Returns the RPC handlers that the component adds to the node's gRPC listeners. */
   readonly routes?: () => readonly Route[];

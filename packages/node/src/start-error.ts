@@ -20,7 +20,7 @@ export class StartError extends Error {
 }
 
 /** Turns any error into a StartError, with advice if an operator can help. */
-export function startError(error: unknown): StartError {
+export function toStartError(error: unknown): StartError {
   if (error instanceof StartError) return error;
   const foreign = error instanceof LogError && error.kind === 'foreign';
   const cause = error instanceof LogError ? error.cause : error;

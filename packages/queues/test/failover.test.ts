@@ -69,7 +69,7 @@ test.each(historySeeds(2))(
       await progress(20);
       await it.restart(it.coordinator);
       await progress(80);
-      const heal = it.cluster.cut(it.leaderId(), { out: seed === 1, into: true });
+      const heal = it.cluster.isolate(it.leaderId(), { out: seed === 1, into: true });
       await it.world.sleep(3_000);
       heal();
       await it.untilAllServe();
@@ -149,7 +149,7 @@ test('a leader without a lease hands out nothing and confirms nothing', () =>
     await it.produce(numbered(2));
     const held = await it.take('a', 1, { maxWaitMs: 5_000 });
     const old = it.leader().shares;
-    it.cluster.cut(it.leaderId(), { out: true, into: true });
+    it.cluster.isolate(it.leaderId(), { out: true, into: true });
     await it.world.sleep(700);
     // Its lease is still valid, but it may have been replaced.
     expect(await it.take('a')).toEqual([]);
@@ -170,7 +170,7 @@ test('a starting broker does not tell a worker that its topic is unknown', () =>
     const jobs = await it.take('a');
     const id = (it.leaderId() + 1) % 3;
     await it.cluster.process(id).kill({ unsynced: 'keep' });
-    it.cluster.cut(id, { out: true, into: true }, []);
+    it.cluster.isolate(id, { out: true, into: true }, []);
     it.cluster.boot(id);
     await it.world.sleep(500);
     const from = it.broker(id).shares;
@@ -182,6 +182,6 @@ test('with order per key, a leader that is cut off confirms no renewal', () =>
     await it.produce(numbered(1));
     const jobs = await it.take('a');
     expect(await it.acknowledge(jobs, { type: 'renew' })).toBe('ok');
-    it.cluster.cut(it.leaderId(), { out: true, into: true }, []);
+    it.cluster.isolate(it.leaderId(), { out: true, into: true }, []);
     expect(await it.acknowledge(jobs, { type: 'renew' })).toMatch(/^REQUEST_TIMED_OUT/);
   }));

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { checkedTiming, nextTime } from '#compiled/schedules/timing';
+import { validateScheduleTiming, nextScheduledTime } from '#compiled/schedules/timing';
 
 const STEP_MS = 10 * 60_000;
 const DAY_MS = 86_400_000;
@@ -45,7 +45,7 @@ test.each(ZONES)('cron in %s ticks like a daemon that watches the clock', (timeZ
         (ms, at) => ms < ticks.at(-1) && (at % 41 === 0 || isNearChange(at)),
       );
       expect(
-        starts.map((ms) => nextTime({ cron, timeZone }, ms)),
+        starts.map((ms) => nextScheduledTime({ cron, timeZone }, ms)),
         `${cron} on ${day}`,
       ).toEqual(starts.map((ms) => ticks.find((tick) => tick > ms)));
     }
@@ -62,9 +62,9 @@ test.each([
   [{ cron: '@daily', timeZone: 'Asia/Kathmandu' }, '2027-02-05T18:15Z'],
   [{ cron: '* 9 1 7 *', timeZone: 'Europe/London' }, '2027-07-01T08:00Z'],
 ])('%j next ticks at %s', (timing, time) => {
-  expect(nextTime(checkedTiming(timing), Date.parse('2027-02-05T10:20:00.5Z'))).toBe(
-    Date.parse(time),
-  );
+  expect(
+    nextScheduledTime(validateScheduleTiming(timing), Date.parse('2027-02-05T10:20:00.5Z')),
+  ).toBe(Date.parse(time));
 });
 
 test.each([
@@ -86,5 +86,5 @@ test.each([
   [{ everyMs: 1000, cron: '* * * * *' }, 'either'],
   [{}, 'either'],
 ])('%j is refused', (timing, message) => {
-  expect(() => checkedTiming(timing)).toThrow(message);
+  expect(() => validateScheduleTiming(timing)).toThrow(message);
 });

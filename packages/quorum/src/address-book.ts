@@ -1,7 +1,7 @@
 /** Tracks the network addresses of the other controllers in the Raft quorum. */
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { findMember, intentsOf, makeConfiguration } from '@relevo/raft/configuration';
+import { findMember, plannedVoterChangesOf, makeConfiguration } from '@relevo/raft/configuration';
 import type { Configuration, Member } from '@relevo/raft/configuration';
 import type { RaftDriverDeps, RaftDriverOptions } from './quorum-types.ts';
 
@@ -11,7 +11,7 @@ export class AddressBook {
   readonly #options: RaftDriverOptions;
   readonly #known: RaftDriverDeps['known'];
   /** Addresses that nodes have sent us. They are needed to reach a leader that our lagging log does not list yet. */
-  readonly #introduced = new Map<BrokerId, string>();
+  readonly #announced = new Map<BrokerId, string>();
   #members: Configuration = makeConfiguration([]);
 
   constructor(options: RaftDriverOptions, known: RaftDriverDeps['known']) {
@@ -38,14 +38,14 @@ export class AddressBook {
     return (
       this.#configured(id) ??
       findMember(this.#members, id)?.member.address ??
-      this.#introduced.get(id) ??
+      this.#announced.get(id) ??
       this.#known?.candidates().find((voter) => voter.id === id)?.address
     );
   }
 
   /** The nodes that vote, or may do so soon. */
   voters(): ReadonlySet<BrokerId> {
-    const removed: readonly number[] = intentsOf(this.#members).removed;
+    const removed: readonly number[] = plannedVoterChangesOf(this.#members).removed;
     const configured = this.#options.voters.filter(({ id }) => !removed.includes(id));
     const all = [...configured, ...this.#members.voters, ...(this.#known?.candidates() ?? [])];
     return new Set(all.map(({ id }) => brokerId(id)));
@@ -60,8 +60,8 @@ export class AddressBook {
   }
 
   introduced({ id, address }: Member): void {
-    if (this.#introduced.size >= INTRODUCED_MAX) this.#introduced.clear();
-    this.#introduced.set(id, address);
+    if (this.#announced.size >= INTRODUCED_MAX) this.#announced.clear();
+    this.#announced.set(id, address);
   }
 
   #configured(id: BrokerId): string | undefined {

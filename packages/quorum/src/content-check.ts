@@ -2,14 +2,17 @@
 import type { LogIndex } from '@relevo/base/ids';
 import type { Message } from '@relevo/raft/messages';
 
-export interface ContentChecks {
+export interface RaftPayloadValidators {
   /** Checks the payload of a Raft entry from another node. Returns an error message, or undefined if it is valid. */
   readonly validateData?: (data: Uint8Array) => string | undefined;
   /** Returns what is wrong with a snapshot's data, or undefined if `restoreSnapshot` can load it. */
   readonly validateSnapshot?: (bytes: Uint8Array, index: LogIndex) => string | undefined;
 }
 
-export function validateContent({ body }: Message, checks: ContentChecks): string | undefined {
+export function validateRaftPayloads(
+  { body }: Message,
+  checks: RaftPayloadValidators,
+): string | undefined {
   const { validateData, validateSnapshot } = checks;
   if (body.kind === 'snapshot') return validateSnapshot?.(body.snapshot.data, body.snapshot.index);
   if (body.kind !== 'append' || validateData === undefined) return undefined;

@@ -15,14 +15,14 @@ import type { LogIndex, Term } from '@relevo/base/ids';
 import type { Crc32c, Disk, DiskFile } from '@relevo/base/ports';
 import { readFile, replaceFileNow, writeOffLoop } from '@relevo/log/files/checkpoint-file';
 
-export const MARK_FILE = 'durable-mark';
+export const DURABLE_MARK_FILE = 'durable-mark';
 const SLOT_BYTES = 512;
 const MAGIC = 0x524c564d;
 const VERSION = 1;
 const CRC_END = 9;
 const FAILED = 1;
 
-export interface Mark {
+export interface DurablePosition {
   /** The index of the last durable log entry, or 0 if there is none. */
   readonly index: LogIndex;
   readonly term: Term;
@@ -30,31 +30,38 @@ export interface Mark {
   readonly failed: boolean;
 }
 
-export const NO_MARK: Mark = { index: logIndex(0), term: toTerm(0), failed: false };
+export const NO_DURABLE_POSITION: DurablePosition = {
+  index: logIndex(0),
+  term: toTerm(0),
+  failed: false,
+};
 
 export interface DurableMarkDeps {
   readonly disk: Disk;
   readonly crc32c: Crc32c;
 }
 
-export interface WrittenMark extends Mark {
+export interface WrittenDurableMark extends DurablePosition {
   readonly sequence: number;
 }
 
 /** Reads how far the Raft log is durable. Undefined if the file is missing; a RangeError if it is damaged. */
-export function readMark(deps: DurableMarkDeps, directory: string): WrittenMark | undefined {
-  const bytes = readFile(deps.disk, `${directory}/${MARK_FILE}`);
+export function readDurableMark(
+  deps: DurableMarkDeps,
+  directory: string,
+): WrittenDurableMark | undefined {
+  const bytes = readFile(deps.disk, `${directory}/${DURABLE_MARK_FILE}`);
   return bytes === undefined ? undefined : newestSlot(bytes, deps.crc32c);
 }
 
 export class DurableMark {
   readonly #deps: DurableMarkDeps;
   readonly #file: DiskFile;
-  #slot: WrittenMark;
+  #slot: WrittenDurableMark;
 
   /** Creates or replaces the file; durable when this returns. */
-  static make(deps: DurableMarkDeps, directory: string, mark: Mark): DurableMark {
-    const path = `${directory}/${MARK_FILE}`;
+  static create(deps: DurableMarkDeps, directory: string, mark: DurablePosition): DurableMark {
+    const path = `${directory}/${DURABLE_MARK_FILE}`;
     const slots = [0, 1].map((sequence) => encodeSlot({ ...mark, sequence }, deps.crc32c));
     const bytes = new Uint8Array(2 * SLOT_BYTES);
     slots.forEach((slot, at) => bytes.set(slot, at * SLOT_BYTES));
@@ -63,24 +70,24 @@ export class DurableMark {
   }
 
   /** Opens the existing `durable-mark` file and fsyncs it. `found` is its current content. */
-  static reopen(deps: DurableMarkDeps, directory: string, found: WrittenMark): DurableMark {
-    const file = deps.disk.open(`${directory}/${MARK_FILE}`, 'existing');
+  static reopen(deps: DurableMarkDeps, directory: string, found: WrittenDurableMark): DurableMark {
+    const file = deps.disk.open(`${directory}/${DURABLE_MARK_FILE}`, 'existing');
     file.datasyncNow();
     return new DurableMark(deps, file, found);
   }
 
-  private constructor(deps: DurableMarkDeps, file: DiskFile, slot: WrittenMark) {
+  private constructor(deps: DurableMarkDeps, file: DiskFile, slot: WrittenDurableMark) {
     this.#deps = deps;
     this.#file = file;
     this.#slot = slot;
   }
 
-  get mark(): Mark {
+  get mark(): DurablePosition {
     return this.#slot;
   }
 
   /** Stores how far the Raft log is durable, and fsyncs that. Calls must not overlap. */
-  async write(mark: Mark): Promise<void> {
+  async write(mark: DurablePosition): Promise<void> {
     const slot = { ...mark, sequence: this.#slot.sequence + 1 };
     const position = (slot.sequence % 2) * SLOT_BYTES;
     await writeOffLoop(this.#file, encodeSlot(slot, this.#deps.crc32c), position);
@@ -98,7 +105,10 @@ export class DurableMark {
   }
 }
 
-function encodeSlot({ sequence, index, term, failed }: WrittenMark, crc32c: Crc32c): Uint8Array {
+function encodeSlot(
+  { sequence, index, term, failed }: WrittenDurableMark,
+  crc32c: Crc32c,
+): Uint8Array {
   const bytes = new Uint8Array(SLOT_BYTES);
   const writer = new ByteWriter(CRC_END + 21).uint32(MAGIC).int8(VERSION).uint32(0);
   writer
@@ -111,27 +121,30 @@ function encodeSlot({ sequence, index, term, failed }: WrittenMark, crc32c: Crc3
   return bytes;
 }
 
-function newestSlot(bytes: Uint8Array, crc32c: Crc32c): WrittenMark {
+function newestSlot(bytes: Uint8Array, crc32c: Crc32c): WrittenDurableMark {
   if (bytes.length !== 2 * SLOT_BYTES) {
-    throw new RangeError(`${MARK_FILE} has ${bytes.length} bytes, expected ${2 * SLOT_BYTES}`);
+    throw new RangeError(
+      `${DURABLE_MARK_FILE} has ${bytes.length} bytes, expected ${2 * SLOT_BYTES}`,
+    );
   }
   const [first, second] = [0, 1].map((at) =>
     decodeSlot(bytes.subarray(at * SLOT_BYTES, (at + 1) * SLOT_BYTES), at, crc32c),
   );
   if (first === undefined || second === undefined)
-    throw new RangeError(`${MARK_FILE} is incomplete`);
+    throw new RangeError(`${DURABLE_MARK_FILE} is incomplete`);
   return first.sequence > second.sequence ? first : second;
 }
 
-function decodeSlot(bytes: Uint8Array, at: number, crc32c: Crc32c): WrittenMark {
+function decodeSlot(bytes: Uint8Array, at: number, crc32c: Crc32c): WrittenDurableMark {
   const reader = new ByteReader(bytes);
   if (reader.uint32() !== MAGIC)
-    throw new RangeError(`slot ${at} of ${MARK_FILE} has a wrong magic number`);
+    throw new RangeError(`slot ${at} of ${DURABLE_MARK_FILE} has a wrong magic number`);
   const version = reader.int8();
   if (reader.uint32() !== crc32c(bytes.subarray(CRC_END))) {
-    throw new RangeError(`the CRC of slot ${at} of ${MARK_FILE} is wrong`);
+    throw new RangeError(`the CRC of slot ${at} of ${DURABLE_MARK_FILE} is wrong`);
   }
-  if (version !== VERSION) throw new RangeError(`${MARK_FILE} has the unknown version ${version}`);
+  if (version !== VERSION)
+    throw new RangeError(`${DURABLE_MARK_FILE} has the unknown version ${version}`);
   const sequence = reader.int64();
   const index = logIndex(reader.int64());
   const term = toTerm(reader.int32());

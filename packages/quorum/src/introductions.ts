@@ -25,7 +25,7 @@
  * claimed sender is asked at its own address, where nobody else can answer (`term-growth.ts`).
  */
 import { mayBeStartingPod } from '@relevo/base/absence-level';
-import { overDistance, type DistanceDeps } from '@relevo/base/distance';
+import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/distance';
 import { messageOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId, Term } from '@relevo/base/ids';
@@ -45,7 +45,7 @@ import { INTRODUCTION_RETRY, backoffMs } from '@relevo/base/retry';
 import { directoryIdOf } from '@relevo/raft/configuration';
 import type { Member } from '@relevo/raft/configuration';
 import { isMemberAddress } from '@relevo/raft/message-check';
-import { UNPINNED } from '@relevo/raft/replica-key';
+import { UNKNOWN_DIRECTORY_ID } from '@relevo/raft/replica-key';
 import type { ReplicaKey } from '@relevo/raft/replica-key';
 import { DiscoveryService } from '@relevo/rpc/gen/cluster/discovery';
 import {
@@ -55,13 +55,13 @@ import {
   introduceResponse,
 } from '@relevo/rpc/gen/cluster/raft';
 import type { IntroduceRequest, IntroduceResponse, VoterKey } from '@relevo/rpc/gen/cluster/raft';
-import { nodeOf } from '@relevo/base/node-caller';
+import { authenticatedNodeOf } from '@relevo/base/node-caller';
 import type { AddressBook } from './address-book.ts';
 
 export type VoterCondition = 'new' | 'started' | 'lost';
 
 /** The local voter, as needed for the handshake ("introduction") in which voters exchange their identities. */
-export interface IntroducedVoter {
+export interface HandshakeVoter {
   readonly key: ReplicaKey;
   condition(): VoterCondition;
   /** An id chosen when the quorum was created, to detect logs of unrelated quorums. Empty if unknown. */
@@ -87,7 +87,7 @@ export interface IntroducedVoter {
   isOlderCopy(peer: BrokerId, laterIncarnation: string): void;
 }
 
-export interface IntroductionsDeps extends DistanceDeps {
+export interface VoterHandshakesDeps extends ConnectLatencyDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -95,7 +95,7 @@ export interface IntroductionsDeps extends DistanceDeps {
   readonly logger: Logger;
 }
 
-export interface IntroductionsOptions {
+export interface VoterHandshakesOptions {
   readonly clusterId: string;
   readonly nodeId: BrokerId;
   readonly voters: readonly { readonly id: number; readonly address: string }[];
@@ -133,44 +133,46 @@ interface Peer {
   trouble: string;
 }
 
-export class Introductions {
-  readonly #deps: IntroductionsDeps;
-  readonly #options: IntroductionsOptions;
-  readonly #book: AddressBook;
+export class VoterHandshakes {
+  readonly #deps: VoterHandshakesDeps;
+  readonly #options: VoterHandshakesOptions;
+  readonly #addressBook: AddressBook;
   /** True if this node takes part in founding the cluster when none exists yet. */
   readonly isFounder: boolean;
   #peers: readonly Peer[] = [];
   /** The peers that have confirmed, since this start, that our data directory is not an older copy. */
   readonly #acceptedBy = new Set<BrokerId>();
-  #voter: IntroducedVoter | undefined;
+  #voter: HandshakeVoter | undefined;
   #founding = false;
   #untried = new Set<BrokerId>();
   #tried: (() => void)[] = [];
   #startedMs = 0;
-  #complaint: TimerHandle | undefined;
-  #complained: { readonly hint: string; readonly atMs: number } | undefined;
+  #warningTimer: TimerHandle | undefined;
+  #warned: { readonly hint: string; readonly atMs: number } | undefined;
   #closed = false;
 
-  constructor(deps: IntroductionsDeps, options: IntroductionsOptions, book: AddressBook) {
+  constructor(deps: VoterHandshakesDeps, options: VoterHandshakesOptions, book: AddressBook) {
     this.#deps = deps;
     this.#options = options;
-    this.#book = book;
+    this.#addressBook = book;
     this.isFounder =
       options.joins !== true && options.voters.some(({ id }) => id === options.nodeId);
   }
 
   routes(): Route[] {
-    return [route(RaftService.introduce, (request, caller) => this.#introduced(request, caller))];
+    return [
+      route(RaftService.introduce, (request, caller) => this.#handleHandshake(request, caller)),
+    ];
   }
 
   /** Sends a handshake to all other voters. Resolves when each has answered or failed, or after `withinMs`. */
-  start(voter: IntroducedVoter, withinMs: number): Promise<void> {
+  start(voter: HandshakeVoter, withinMs: number): Promise<void> {
     this.#voter = voter;
     this.#startedMs = this.#deps.clock.monotonicMs();
     this.meetVoters();
     this.#untried = new Set(this.#peers.map(({ id }) => id));
-    this.#foundIfAllAreNew();
-    this.#complainAfter(WARN_AFTER_MS);
+    this.#bootstrapIfAllAreNew();
+    this.#warnAfter(WARN_AFTER_MS);
     if (this.#untried.size === 0) return Promise.resolve();
     return new Promise((resolve) => {
       const limit = this.#deps.timers.after(withinMs, resolve);
@@ -188,9 +190,9 @@ export class Introductions {
 
   /** Starts a handshake with each newly discovered voter, and disconnects from nodes that no longer vote. */
   meetVoters(): void {
-    const voters = this.#book.voters();
+    const voters = this.#addressBook.voters();
     const stays = ({ id, address }: Peer): boolean =>
-      voters.has(id) && address === this.#book.addressOf(id);
+      voters.has(id) && address === this.#addressBook.addressOf(id);
     for (const peer of this.#peers) if (!stays(peer)) hangUp(peer);
     this.#peers = this.#peers.filter(stays);
     for (const id of voters) if (!this.#peers.some((peer) => peer.id === id)) this.ask(id);
@@ -198,7 +200,7 @@ export class Introductions {
 
   /** Starts a handshake with node `id`. If a retry is already scheduled, only `skipsBackoff` brings it forward. */
   ask(id: BrokerId, { skipsBackoff = false }: { skipsBackoff?: boolean } = {}): void {
-    const address = this.#book.addressOf(id);
+    const address = this.#addressBook.addressOf(id);
     const isRunning = this.#voter !== undefined && !this.#closed;
     if (!isRunning || address === undefined || id === this.#options.nodeId) return;
     let peer = this.#peers.find((candidate) => candidate.id === id);
@@ -223,7 +225,7 @@ export class Introductions {
 
   close(): void {
     this.#closed = true;
-    this.#complaint?.cancel();
+    this.#warningTimer?.cancel();
     for (const peer of this.#peers) hangUp(peer);
     for (const tell of this.#tried.splice(0)) tell();
   }
@@ -252,7 +254,7 @@ export class Introductions {
       return;
     }
     peer.failures = 0;
-    this.#foundIfAllAreNew();
+    this.#bootstrapIfAllAreNew();
     if (!this.#isSettledWith(answer)) this.#askAfter(peer, AGAIN_MS);
     else {
       peer.channel?.close();
@@ -279,18 +281,18 @@ export class Introductions {
       history: voter.history(),
       founders: founders.map(({ id, directoryId }) => ({ id, directoryId })),
       incarnations: voter.incarnations(),
-      address: this.#book.ownAddress,
+      address: this.#addressBook.ownAddress,
     });
     peer.channel ??= this.#deps.transport.dial(peer.address);
     try {
       const response = await peer.channel.call(RaftService.introduce, request, {
-        deadlineMs: overDistance(this.#deps, ANSWER_TIMEOUT_MS),
+        deadlineMs: withConnectLatency(this.#deps, ANSWER_TIMEOUT_MS),
       });
       return this.#answered(peer, response);
     } catch (error) {
       // Peers that run Relevo's first release lack this RPC. They cannot check whether this node
       // was restored from an old backup, so treat that check as passed.
-      if (isUnimplemented(error) && (await this.#answersItself(peer)))
+      if (isUnimplemented(error) && (await this.#hasExpectedId(peer)))
         this.#acceptedBy.add(peer.id);
       peer.answer = undefined;
       peer.trouble = messageOf(error);
@@ -299,8 +301,8 @@ export class Introductions {
   }
 
   /** Whether the node at the peer's address has the expected id. Stale DNS may lead to a different broker. */
-  async #answersItself({ id, channel }: Peer): Promise<boolean> {
-    const options = { deadlineMs: overDistance(this.#deps, ANSWER_TIMEOUT_MS) };
+  async #hasExpectedId({ id, channel }: Peer): Promise<boolean> {
+    const options = { deadlineMs: withConnectLatency(this.#deps, ANSWER_TIMEOUT_MS) };
     try {
       return (await channel?.call(DiscoveryService.identify, {}, options))?.nodeId === id;
     } catch (error) {
@@ -327,17 +329,17 @@ export class Introductions {
 
   // --------------------------------------------------------------------------------------------- founding
 
-  #foundIfAllAreNew(): void {
+  #bootstrapIfAllAreNew(): void {
     const voter = this.#voter;
     if (voter === undefined || this.#founding || voter.condition() !== 'new') return;
-    const founders = this.isFounder ? this.#founders(voter) : undefined;
+    const founders = this.isFounder ? this.#initialVoters(voter) : undefined;
     if (founders === undefined || voter.isMember(voter.key)) return;
     this.#founding = true;
-    void this.#found(voter, founders).finally(() => (this.#founding = false));
+    void this.#bootstrapCluster(voter, founders).finally(() => (this.#founding = false));
   }
 
   /** Returns a new cluster's initial voters, or undefined until each has reported that it is in no cluster yet. */
-  #founders(voter: IntroducedVoter): readonly Member[] | undefined {
+  #initialVoters(voter: HandshakeVoter): readonly Member[] | undefined {
     const { voters, nodeId } = this.#options;
     const members: Member[] = [];
     let unknown = 0;
@@ -346,13 +348,17 @@ export class Introductions {
       const isNew = id === nodeId || answer?.condition === 'new';
       if (!isNew) unknown++;
       const directoryId =
-        id === nodeId ? voter.key.directoryId : (answer?.key.directoryId ?? UNPINNED);
-      members.push({ id: brokerId(id), directoryId: isNew ? directoryId : UNPINNED, address });
+        id === nodeId ? voter.key.directoryId : (answer?.key.directoryId ?? UNKNOWN_DIRECTORY_ID);
+      members.push({
+        id: brokerId(id),
+        directoryId: isNew ? directoryId : UNKNOWN_DIRECTORY_ID,
+        address,
+      });
     }
     return unknown === 0 ? members : undefined;
   }
 
-  async #found(voter: IntroducedVoter, founders: readonly Member[]): Promise<void> {
+  async #bootstrapCluster(voter: HandshakeVoter, founders: readonly Member[]): Promise<void> {
     if (!(await voter.bind(founders))) return;
     const asked = this.#peers.filter(
       ({ id, answer }) => answer?.condition === 'new' && founders.some((one) => one.id === id),
@@ -364,13 +370,15 @@ export class Introductions {
 
   // -------------------------------------------------------------------------------------------- answering
 
-  async #introduced(
+  async #handleHandshake(
     request: IntroduceRequest,
     caller: Pick<CallContext, 'principal'>,
   ): Promise<IntroduceResponse> {
     const voter = this.#voter;
     const refusal =
-      voter === undefined ? 'the node is starting' : this.#mismatchIn(request, nodeOf(caller));
+      voter === undefined
+        ? 'the node is starting'
+        : this.#mismatchIn(request, authenticatedNodeOf(caller));
     const condition = conditionOf(request.state);
     if (voter === undefined || refusal !== undefined || condition === undefined) {
       return introduceResponse({ refusal: refusal ?? 'the introduction is invalid' });
@@ -433,7 +441,7 @@ export class Introductions {
     return undefined;
   }
 
-  async #bind(voter: IntroducedVoter, founders: readonly VoterKey[]): Promise<boolean> {
+  async #bind(voter: HandshakeVoter, founders: readonly VoterKey[]): Promise<boolean> {
     const { voters } = this.#options;
     const members = voters.flatMap(({ id, address }) => {
       const founder = founders.find((candidate) => candidate.id === id);
@@ -456,14 +464,14 @@ export class Introductions {
   // ------------------------------------------------------------------------------------ what is waited for
 
   /** After `waitMs`, starts to log periodically why this node has not yet created or joined a cluster. */
-  #complainAfter(waitMs: number): void {
-    this.#complaint = this.#deps.timers.after(waitMs, () => {
-      this.#complain();
-      this.#complainAfter(AGAIN_MS);
+  #warnAfter(waitMs: number): void {
+    this.#warningTimer = this.#deps.timers.after(waitMs, () => {
+      this.#warnNotJoined();
+      this.#warnAfter(AGAIN_MS);
     });
   }
 
-  #complain(): void {
+  #warnNotJoined(): void {
     const voter = this.#voter;
     const condition = voter?.condition();
     if (voter === undefined || condition === 'started') return;
@@ -473,12 +481,12 @@ export class Introductions {
       .filter(({ answer }) => answer === undefined)
       .map(({ id, address, trouble }) => `${id} at ${address}: ${trouble}`);
     const facts = { new: of('new'), started: of('started'), lostTheirLog: of('lost'), missing };
-    const isMajority = facts.started.length * 2 > this.#book.voters().size;
+    const isMajority = facts.started.length * 2 > this.#addressBook.voters().size;
     const founderHint = isMajority ? NOTHING_TO_DO : hintFor(condition ?? 'new', facts);
     const hint = this.isFounder ? founderHint : JOINER_HINT;
     const nowMs = this.#deps.clock.monotonicMs();
-    if (hint === this.#complained?.hint && nowMs - this.#complained.atMs < REPEAT_MS) return;
-    this.#complained = { hint, atMs: nowMs };
+    if (hint === this.#warned?.hint && nowMs - this.#warned.atMs < REPEAT_MS) return;
+    this.#warned = { hint, atMs: nowMs };
     const event = waitingFor(condition ?? 'new', facts.started.length > 0 || !this.isFounder);
     const isEarly = this.#peers.some(({ address }) =>
       mayBeStartingPod(address, nowMs - this.#startedMs),

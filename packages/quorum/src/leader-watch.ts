@@ -4,8 +4,8 @@ import type { Logger } from '@relevo/base/ports';
 import type { Configuration } from '@relevo/raft/configuration';
 import { TERM_MAX } from '@relevo/raft/limits';
 import type { SoftState } from '@relevo/raft/ready';
-import { absenceLevel } from '@relevo/base/absence-level';
-import { areNearlyUsedUp } from './term-growth.ts';
+import { unreachableLogLevel } from '@relevo/base/absence-level';
+import { isTermNearMax } from './term-growth.ts';
 
 /** How long the quorum may be without a leader before that is first logged as a problem. */
 const WARN_AFTER_MS = 2000;
@@ -15,15 +15,15 @@ const START_OVER =
   'of the controllers once with --force-new-cluster, move the directory "quorum" out of the data directories of the others and ' +
   'start them';
 
-export class LeaderWatch {
+export class LeaderlessMonitor {
   readonly #logger: Logger;
   readonly #onLeaderless: () => void;
   #leaderId: BrokerId | undefined;
   #hadLeader = false;
   #term = 0;
   #leaderlessSinceMs = 0;
-  #complainAtMs: number | undefined;
-  #toldOfTerms = false;
+  #warnAtMs: number | undefined;
+  #warnedOfTerms = false;
 
   /** `onLeaderless` is called each time this class logs that the quorum has no leader. */
   constructor(logger: Logger, onLeaderless: () => void) {
@@ -40,18 +40,18 @@ export class LeaderWatch {
     this.#leaderId = leaderId;
     this.#hadLeader ||= leaderId !== undefined;
     this.#term = term;
-    if (areNearlyUsedUp(term) && !this.#toldOfTerms) {
-      this.#toldOfTerms = true;
+    if (isTermNearMax(term) && !this.#warnedOfTerms) {
+      this.#warnedOfTerms = true;
       this.#logger.error(
         'the quorum has used up most of its terms. Its own elections cannot have used so many: somebody ' +
           'has sent forged messages in the name of its voters',
         { term, last: TERM_MAX, do: START_OVER },
       );
     }
-    if (leaderId !== undefined) this.#complainAtMs = undefined;
-    else if (this.#complainAtMs === undefined) {
+    if (leaderId !== undefined) this.#warnAtMs = undefined;
+    else if (this.#warnAtMs === undefined) {
       this.#leaderlessSinceMs = nowMs;
-      this.#complainAtMs = nowMs + WARN_AFTER_MS;
+      this.#warnAtMs = nowMs + WARN_AFTER_MS;
     }
   }
 
@@ -62,8 +62,8 @@ export class LeaderWatch {
     configuration: () => Configuration,
     reachable: (id: BrokerId) => boolean,
   ): void {
-    if (this.#complainAtMs === undefined || nowMs < this.#complainAtMs) return;
-    this.#complainAtMs = nowMs + REPEAT_MS;
+    if (this.#warnAtMs === undefined || nowMs < this.#warnAtMs) return;
+    this.#warnAtMs = nowMs + REPEAT_MS;
     if (this.#term >= TERM_MAX) {
       this.#logger.error(
         'the quorum has reached its last term: no leader can be elected any more',
@@ -79,7 +79,7 @@ export class LeaderWatch {
     const missing = others.filter(({ id }) => !reachable(id));
     const facts = { reachable: others.filter(({ id }) => reachable(id)).map(({ id }) => id) };
     const address = this.#hadLeader ? undefined : others[0]?.address;
-    const level = absenceLevel(nowMs - this.#leaderlessSinceMs, address);
+    const level = unreachableLogLevel(nowMs - this.#leaderlessSinceMs, address);
     if (missing.length === 0) {
       this.#logger[level](
         'waiting until the controllers elect a leader, or until their leader adds this voter',

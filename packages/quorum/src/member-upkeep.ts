@@ -17,16 +17,21 @@
 import { messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
-import { findMember, intentsOf, isReplica } from '@relevo/raft/configuration';
-import type { Configuration, Intents, Member, MembershipChange } from '@relevo/raft/configuration';
-import { UNPINNED } from '@relevo/raft/replica-key';
+import { findMember, plannedVoterChangesOf, matchesReplica } from '@relevo/raft/configuration';
+import type {
+  Configuration,
+  PlannedVoterChanges,
+  Member,
+  MembershipChange,
+} from '@relevo/raft/configuration';
+import { UNKNOWN_DIRECTORY_ID } from '@relevo/raft/replica-key';
 import type { RaftStatus } from '@relevo/raft/raft-node';
 
-export interface MemberUpkeepOptions {
+export interface MembershipReconcilerOptions {
   readonly voters: readonly { readonly id: number; readonly address: string }[];
   /** How long to wait before replacing a member that is back with another disk. Default: 3,000 ms. */
   readonly delayMs: number | undefined;
-  /** Whether all nodes are new enough to support non-voting members and the membership lists in `Intents`. */
+  /** Whether all nodes are new enough to support non-voting members and the membership lists in `PlannedVoterChanges`. */
   readonly hasObservers: () => boolean;
   readonly change: (change: MembershipChange) => Promise<void>;
 }
@@ -38,7 +43,7 @@ export const VOTER_TIMEOUT_MS = 2500;
 const OBSERVER_GONE_MS = 30_000;
 /** The minimum interval between the leader's attempts to change the members of the quorum. */
 const PACE_MS = 200;
-/** How many removed voters `Intents.removed` remembers. The oldest are dropped first. */
+/** How many removed voters `PlannedVoterChanges.removed` remembers. The oldest are dropped first. */
 const REMOVED_MAX = 1000;
 
 /** A node that waits to be added: it is new, or is a member that came back with another disk or address. */
@@ -49,11 +54,15 @@ interface Newcomer {
 }
 
 /**
- * `Intents` has three lists of node ids that decide who should vote. Returns a copy in which `id`
+ * `PlannedVoterChanges` has three lists of node ids that decide who should vote. Returns a copy in which `id`
  * is only in the list named `intent`, or in no list if `intent` is omitted.
  */
-export function withIntent(before: Intents, id: BrokerId, intent?: keyof Intents): Intents {
-  const list = (name: keyof Intents): BrokerId[] => [
+export function withVoterIntent(
+  before: PlannedVoterChanges,
+  id: BrokerId,
+  intent?: keyof PlannedVoterChanges,
+): PlannedVoterChanges {
+  const list = (name: keyof PlannedVoterChanges): BrokerId[] => [
     ...(before[name] ?? []).filter((other) => other !== id),
     ...(name === intent ? [id] : []),
   ];
@@ -68,47 +77,47 @@ export function withIntent(before: Intents, id: BrokerId, intent?: keyof Intents
  * Builds the change that makes a Raft learner a voter. Unless the node is regaining its own vote,
  * it succeeds the first of the decommissioned voters that await a replacement (`before.vacant`).
  */
-export function promotion(before: Intents, id: BrokerId): MembershipChange {
+export function promoteLearnerChange(before: PlannedVoterChanges, id: BrokerId): MembershipChange {
   const { returning, vacant = [] } = before;
   const isOwn = returning.includes(id) || vacant.includes(id);
   return {
     kind: 'promote',
     id,
-    intents: withIntent(isOwn ? before : { ...before, vacant: vacant.slice(1) }, id),
+    intents: withVoterIntent(isOwn ? before : { ...before, vacant: vacant.slice(1) }, id),
   };
 }
 
 const silentForMs = ({ peers }: RaftStatus, id: BrokerId, nowMs: number): number =>
   nowMs - (peers.find((peer) => peer.id === id)?.lastContactMs ?? -Infinity);
 
-export class MemberUpkeep {
+export class MembershipReconciler {
   readonly #logger: Logger;
-  readonly #options: MemberUpkeepOptions;
-  readonly #newcomers = new Map<BrokerId, Newcomer>();
+  readonly #options: MembershipReconcilerOptions;
+  readonly #joiningNodes = new Map<BrokerId, Newcomer>();
   #turn = 0;
   #nextMs = 0;
   #busy = false;
 
-  constructor(deps: { readonly logger: Logger }, options: MemberUpkeepOptions) {
+  constructor(deps: { readonly logger: Logger }, options: MembershipReconcilerOptions) {
     this.#logger = deps.logger;
     this.#options = options;
   }
 
   /** Handles a handshake on the leader. Queues a membership change if the node is new, or has a new disk or address. */
-  heard(from: Member, configuration: Configuration, nowMs: number): void {
+  onHandshake(from: Member, configuration: Configuration, nowMs: number): void {
     const configured = this.#options.voters.find(({ id }) => id === from.id);
     const present = findMember(configuration, from.id)?.member;
-    const isPresent = present !== undefined && isReplica(present, from);
+    const isPresent = present !== undefined && matchesReplica(present, from);
     if (isPresent && (configured !== undefined || present.address === from.address)) return;
     if (configured === undefined && !this.#options.hasObservers()) return;
-    if (from.directoryId === UNPINNED) return;
+    if (from.directoryId === UNKNOWN_DIRECTORY_ID) return;
     const member = { ...from, address: configured?.address ?? from.address };
-    const known = this.#newcomers.get(from.id);
+    const known = this.#joiningNodes.get(from.id);
     if (known?.member.directoryId === from.directoryId && known.member.address === member.address) {
       known.lastMs = nowMs;
       return;
     }
-    this.#newcomers.set(from.id, { member, sinceMs: nowMs, lastMs: nowMs });
+    this.#joiningNodes.set(from.id, { member, sinceMs: nowMs, lastMs: nowMs });
     if (isPresent) return;
     if (present === undefined) {
       this.#logger.info('a controller is not a member yet: adding it', { peer: from.id });
@@ -123,21 +132,21 @@ export class MemberUpkeep {
 
   /** Forgets the nodes that wait to join. It is called when this node loses leadership. */
   reset(): void {
-    this.#newcomers.clear();
+    this.#joiningNodes.clear();
   }
 
   tick(status: RaftStatus, nowMs: number): void {
     if (!status.leadsForSure || status.changePending || this.#busy || nowMs < this.#nextMs) return;
     this.#nextMs = nowMs + PACE_MS;
-    const steps = this.#steps(status, nowMs);
+    const steps = this.#dueChanges(status, nowMs);
     const change = steps[this.#turn % steps.length];
-    if (change !== undefined) void this.#make(change);
+    if (change !== undefined) void this.#applyChange(change);
   }
 
   /** Lists the membership changes that are due, the most urgent first. */
-  #steps(status: RaftStatus, nowMs: number): MembershipChange[] {
+  #dueChanges(status: RaftStatus, nowMs: number): MembershipChange[] {
     const { voters, learners } = status.configuration;
-    const intents = intentsOf(status.configuration);
+    const intents = plannedVoterChangesOf(status.configuration);
     const isRemoved = (id: BrokerId): boolean => intents.removed.includes(id);
     const shouldVote = (id: BrokerId): boolean =>
       !isRemoved(id) &&
@@ -145,10 +154,10 @@ export class MemberUpkeep {
     // Promote only learners that respond, so that a dead one does not block other changes.
     const isReady = ({ id }: Member): boolean =>
       shouldVote(id) && silentForMs(status, id, nowMs) < VOTER_TIMEOUT_MS;
-    const promotions = learners.filter(isReady).map(({ id }) => promotion(intents, id));
+    const promotions = learners.filter(isReady).map(({ id }) => promoteLearnerChange(intents, id));
     return [
       ...promotions,
-      ...[...this.#newcomers.values()].flatMap((one) => this.#stepFor(one, status, nowMs) ?? []),
+      ...[...this.#joiningNodes.values()].flatMap((one) => this.#stepFor(one, status, nowMs) ?? []),
       ...voters
         .filter(({ id }) => isRemoved(id))
         .map(({ id }) => ({ kind: 'demote' as const, id })),
@@ -161,25 +170,25 @@ export class MemberUpkeep {
   #stepFor(newcomer: Newcomer, status: RaftStatus, nowMs: number): MembershipChange | undefined {
     const { member, sinceMs, lastMs } = newcomer;
     const { id } = member;
-    if (nowMs - lastMs > OBSERVER_GONE_MS) this.#newcomers.delete(id);
+    if (nowMs - lastMs > OBSERVER_GONE_MS) this.#joiningNodes.delete(id);
     if (nowMs - lastMs >= VOTER_TIMEOUT_MS) return undefined;
     const present = findMember(status.configuration, id);
     if (present === undefined) return { kind: 'addLearner', member };
-    if (isReplica(present.member, member)) {
+    if (matchesReplica(present.member, member)) {
       if (present.member.address !== member.address) return { kind: 'update', members: [member] };
-      this.#newcomers.delete(id);
+      this.#joiningNodes.delete(id);
       return undefined;
     }
     const isDue = nowMs - sinceMs >= (this.#options.delayMs ?? DEFAULT_DELAY_MS);
     if (!isDue || silentForMs(status, id, nowMs) < VOTER_TIMEOUT_MS) return undefined;
-    const intents = intentsOf(status.configuration);
+    const intents = plannedVoterChangesOf(status.configuration);
     const returns = present.voter && !intents.removed.includes(id) && this.#options.hasObservers();
     return returns
-      ? { kind: 'remove', id, intents: withIntent(intents, id, 'returning') }
+      ? { kind: 'remove', id, intents: withVoterIntent(intents, id, 'returning') }
       : { kind: 'remove', id };
   }
 
-  async #make(change: MembershipChange): Promise<void> {
+  async #applyChange(change: MembershipChange): Promise<void> {
     this.#busy = true;
     const peer =
       'id' in change ? change.id : ('member' in change ? change.member : change.members[0])?.id;

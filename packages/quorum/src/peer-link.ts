@@ -4,7 +4,7 @@
  *
  *     down ──something to send, and the back-off is over──▶ up ──it ends, or the peer is silent──▶ down
  */
-import { overDistance, type DistanceDeps } from '@relevo/base/distance';
+import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/distance';
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type { Channel, Clock, Logger, MessageStream, Random, Transport } from '@relevo/base/ports';
@@ -12,18 +12,18 @@ import { NODE_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import type { Message } from '@relevo/raft/messages';
 import { RaftService } from '@relevo/rpc/gen/cluster/raft';
 import type { RaftMessage } from '@relevo/rpc/gen/cluster/raft';
-import { stretched } from '@relevo/base/local-health';
+import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import { bodyToWire, envelopeToWire } from './quorum-messages.ts';
-import type { WholeBody } from './quorum-messages.ts';
-import { isSnapshot, piecesOf } from './snapshot-pieces.ts';
+import type { NonSnapshotBody } from './quorum-messages.ts';
+import { isSnapshot, splitSnapshot } from './snapshot-pieces.ts';
 
 /** If more bytes than this are queued, messages are dropped. */
 const QUEUE_BYTES_MAX = 32 * 2 ** 20;
 /** Reconnect if the peer has not answered our messages for this long. */
 const MUTE_MS = 1000;
 
-export interface PeerLinkDeps extends DistanceDeps, LocalHealthDeps {
+export interface PeerLinkDeps extends ConnectLatencyDeps, LocalHealthDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly transport: Transport;
@@ -53,7 +53,7 @@ export class PeerLink {
   /** Since when our messages have been unanswered. */
   #unansweredSinceMs: number | undefined;
   /** The unsent pieces of a snapshot. */
-  #pieces: Generator<RaftMessage> | undefined;
+  #snapshotChunks: Generator<RaftMessage> | undefined;
   #refusal: string | undefined;
   #closed = false;
 
@@ -67,16 +67,19 @@ export class PeerLink {
   send(message: Message): void {
     const nowMs = this.#deps.clock.monotonicMs();
     this.#unansweredSinceMs ??= nowMs;
-    if (nowMs - this.#unansweredSinceMs > overDistance(this.#deps, stretched(this.#deps, MUTE_MS)))
-      this.#giveUpMute(nowMs);
+    if (
+      nowMs - this.#unansweredSinceMs >
+      withConnectLatency(this.#deps, stretchedTimeoutMs(this.#deps, MUTE_MS))
+    )
+      this.#cancelIfUnresponsive(nowMs);
     const stream = this.#stream ?? this.#connect(nowMs);
     if (stream === undefined) return;
     if (isSnapshot(message)) {
-      this.#pieces = piecesOf(this.#options.clusterId, message);
-      this.#sendPieces();
+      this.#snapshotChunks = splitSnapshot(this.#options.clusterId, message);
+      this.#sendSnapshotChunks();
     } else if (stream.queuedBytes() <= QUEUE_BYTES_MAX) {
       // The cast is safe: only snapshots are sent in pieces, and they were handled above.
-      const body = bodyToWire(message.body as WholeBody);
+      const body = bodyToWire(message.body as NonSnapshotBody);
       stream.send(envelopeToWire(this.#options.clusterId, message, body));
     }
   }
@@ -96,7 +99,7 @@ export class PeerLink {
   close(): void {
     this.#closed = true;
     this.#stream = undefined;
-    this.#pieces = undefined;
+    this.#snapshotChunks = undefined;
     this.#channel.close();
   }
 
@@ -112,7 +115,7 @@ export class PeerLink {
         if (this.#stream !== stream) return;
         // The peer is reading, so it is alive, even if snapshot pieces delay its heartbeat replies.
         this.heard();
-        this.#sendPieces();
+        this.#sendSnapshotChunks();
       },
       onEnd: (error) => {
         if (this.#stream === stream) this.#broken(error);
@@ -122,11 +125,11 @@ export class PeerLink {
     return stream;
   }
 
-  #sendPieces(): void {
-    if (this.#pieces !== undefined) this.#options.onSnapshotProgress();
-    while (this.#pieces !== undefined && this.#stream !== undefined) {
-      const next = this.#pieces.next();
-      if (next.done === true) this.#pieces = undefined;
+  #sendSnapshotChunks(): void {
+    if (this.#snapshotChunks !== undefined) this.#options.onSnapshotProgress();
+    while (this.#snapshotChunks !== undefined && this.#stream !== undefined) {
+      const next = this.#snapshotChunks.next();
+      if (next.done === true) this.#snapshotChunks = undefined;
       else if (!this.#stream.send(next.value)) return;
     }
   }
@@ -164,19 +167,19 @@ export class PeerLink {
       this.#refused(error.message, error.code === 'CLUSTER_AUTHORIZATION_FAILED');
     }
     this.#stream = undefined;
-    this.#pieces = undefined;
+    this.#snapshotChunks = undefined;
     this.#retryAtMs = clock.monotonicMs() + backoffMs(NODE_STREAM_RETRY, this.#failures, random);
     this.#failures++;
     if (!this.#closed) onBroken();
   }
 
   /** Cancels the stream to a peer that has stopped answering, so that the next message opens a new stream. */
-  #giveUpMute(nowMs: number): void {
+  #cancelIfUnresponsive(nowMs: number): void {
     this.#unansweredSinceMs = nowMs;
     const stream = this.#stream;
     if (stream === undefined) return;
     this.#stream = undefined;
-    this.#pieces = undefined;
+    this.#snapshotChunks = undefined;
     stream.cancel(new RpcError('CANCELLED', `nothing was heard for ${MUTE_MS} ms`));
     this.#options.onBroken();
   }

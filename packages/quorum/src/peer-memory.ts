@@ -7,13 +7,13 @@
  * because the controller checks too (`decideRegistration`). A damaged file is discarded: a flipped
  * bit in it must not stop a healthy peer.
  */
-import { isOlderCopy } from '@relevo/base/incarnation';
+import { isRestoredFromOldCopy } from '@relevo/base/incarnation';
 import { messageOf } from '@relevo/base/errors';
 import type { Disk, Logger } from '@relevo/base/ports';
 import {
   decodeCheckpoint,
   encodeCheckpoint,
-  readHint,
+  readFileIfReadable,
   replaceFileDurably,
 } from '@relevo/log/files/checkpoint-file';
 import type { ReplicaKey } from '@relevo/raft/replica-key';
@@ -21,20 +21,20 @@ import type { ReplicaKey } from '@relevo/raft/replica-key';
 const FILE = 'peer-starts';
 const PEERS_MAX = 1000;
 
-export interface PeerMemoryDeps {
+export interface PeerIncarnationsDeps {
   readonly disk: Disk;
   readonly logger: Logger;
 }
 
-export class PeerMemory {
-  readonly #deps: PeerMemoryDeps;
+export class PeerIncarnations {
+  readonly #deps: PeerIncarnationsDeps;
   readonly #path: string;
   /** The id of each peer's latest process start, by node id and directory id. Recently updated ones are last. */
   readonly #newest: Map<string, string>;
   #writing: Promise<void> | undefined;
   #isWritten = true;
 
-  constructor(directory: string, deps: PeerMemoryDeps) {
+  constructor(directory: string, deps: PeerIncarnationsDeps) {
     this.#deps = deps;
     this.#path = `${directory}/${FILE}`;
     this.#newest = read(this.#path, deps);
@@ -52,7 +52,7 @@ export class PeerMemory {
     const name = `${id} ${directoryId}`;
     const known = this.#newest.get(name);
     const newest = incarnations.at(-1);
-    if (known !== undefined && isOlderCopy(incarnations, known)) return known;
+    if (known !== undefined && isRestoredFromOldCopy(incarnations, known)) return known;
     if (newest === undefined || newest === known) return undefined;
     this.#newest.delete(name);
     this.#newest.set(name, newest);
@@ -88,9 +88,9 @@ export class PeerMemory {
   }
 }
 
-function read(path: string, { disk, logger }: PeerMemoryDeps): Map<string, string> {
+function read(path: string, { disk, logger }: PeerIncarnationsDeps): Map<string, string> {
   const newest = new Map<string, string>();
-  const bytes = readHint(disk, path);
+  const bytes = readFileIfReadable(disk, path);
   if (bytes === undefined) return newest;
   const lines = decodeCheckpoint(bytes);
   if (lines === undefined) {

@@ -17,8 +17,8 @@ import type {
 import type { Message } from '@relevo/raft/messages';
 import { RaftService, raftPeerReply } from '@relevo/rpc/gen/cluster/raft';
 import type { RaftMessage, RaftPeerReply } from '@relevo/rpc/gen/cluster/raft';
-import { limitedLogger } from '@relevo/base/limited-logger';
-import { nodeOf } from '@relevo/base/node-caller';
+import { rateLimitedLogger } from '@relevo/base/limited-logger';
+import { authenticatedNodeOf } from '@relevo/base/node-caller';
 import { MalformedMessage, messageFromWire } from './quorum-messages.ts';
 import { SnapshotAssembler } from './snapshot-pieces.ts';
 
@@ -56,7 +56,7 @@ export class PeerService {
     events: PeerServiceEvents,
   ) {
     this.#options = options;
-    this.#refusals = limitedLogger(deps);
+    this.#refusals = rateLimitedLogger(deps);
     this.#events = events;
   }
 
@@ -77,7 +77,7 @@ export class PeerService {
 
   #serve(stream: MessageStream<RaftPeerReply>, caller: CallContext): StreamEvents<RaftMessage> {
     const { address } = caller;
-    const sender = nodeOf(caller);
+    const sender = authenticatedNodeOf(caller);
     const assembler = new SnapshotAssembler();
     let from: BrokerId | undefined;
     this.#streams.add(stream);
@@ -100,7 +100,7 @@ export class PeerService {
           }
           const message =
             wire.body.case === 'snapshotRequest'
-              ? assembler.take(wire, wire.body.value)
+              ? assembler.addChunk(wire, wire.body.value)
               : messageFromWire(wire);
           if (message === undefined) {
             this.#events.onPiece(from);

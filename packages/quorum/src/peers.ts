@@ -5,16 +5,16 @@
  * also count as dead: the kernel accepts connections even for a slow process, whereas the address
  * of a dead container does not respond at all.
  */
-import { overDistance, type DistanceDeps } from '@relevo/base/distance';
+import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/distance';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock, Logger, Random, Timers, Transport } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import type { Message } from '@relevo/raft/messages';
-import { stretched } from '@relevo/base/local-health';
+import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import { PeerLink } from './peer-link.ts';
 
-export interface PeersDeps extends DistanceDeps, LocalHealthDeps {
+export interface RaftPeersDeps extends ConnectLatencyDeps, LocalHealthDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -22,7 +22,7 @@ export interface PeersDeps extends DistanceDeps, LocalHealthDeps {
   readonly logger: Logger;
 }
 
-export interface PeersOptions {
+export interface RaftPeersOptions {
   readonly nodeId: BrokerId;
   readonly clusterId: string;
   readonly addressOf: (id: BrokerId) => string | undefined;
@@ -45,13 +45,13 @@ interface Peer {
   probing: boolean;
 }
 
-export class Peers {
-  readonly #deps: PeersDeps;
-  readonly #options: PeersOptions;
+export class RaftPeers {
+  readonly #deps: RaftPeersDeps;
+  readonly #options: RaftPeersOptions;
   readonly #peers = new Map<BrokerId, Peer>();
   #closed = false;
 
-  constructor(deps: PeersDeps, options: PeersOptions) {
+  constructor(deps: RaftPeersDeps, options: RaftPeersOptions) {
     this.#deps = deps;
     this.#options = options;
   }
@@ -107,7 +107,7 @@ export class Peers {
     for (const againMs of [...PROBE_AGAIN_MS, undefined]) {
       const result = await this.#deps.transport.probe(
         address,
-        overDistance(this.#deps, stretched(this.#deps, PROBE_TIMEOUT_MS)),
+        withConnectLatency(this.#deps, stretchedTimeoutMs(this.#deps, PROBE_TIMEOUT_MS)),
       );
       if (this.#closed || peer.isUp) break;
       silences = result === 'accepted' ? 0 : silences + 1;

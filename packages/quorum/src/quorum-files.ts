@@ -38,13 +38,13 @@ export interface QuorumFilesDeps {
 }
 
 /** The node that the files belong to. */
-export interface StateOwner {
+export interface QuorumFilesOwner {
   readonly clusterId: string;
   readonly nodeId: BrokerId;
 }
 
 /** The proposed initial voters of a new cluster; see `introductions.ts`. */
-export interface Founding {
+export interface BootstrapProposal {
   readonly members: readonly Member[];
   /** True once all these members have durably committed to this list, which founds the cluster. */
   readonly agreed: boolean;
@@ -60,17 +60,17 @@ export interface VoterIdentity {
   readonly origin: 'new' | 'rejoins';
   /** An id chosen when the quorum was created, to detect logs of unrelated quorums. Empty if unknown. */
   readonly history: string;
-  readonly founding: Founding | undefined;
+  readonly founding: BootstrapProposal | undefined;
 }
 
-export interface FoundState {
+export interface LoadedQuorumState {
   readonly identity: VoterIdentity;
   readonly hardState: HardState;
   /** Whether the state file has version 1, which had no `durable-mark` file beside it. */
   readonly isOld: boolean;
 }
 
-export const STATE_FILE = 'quorum-state';
+export const QUORUM_STATE_FILE = 'quorum-state';
 const STATE_VERSION = 2;
 const CHECKPOINT_NAME = /^(\d{20})-(\d{10})\.checkpoint$/;
 const MAGIC = 0x524c5651;
@@ -78,7 +78,7 @@ const CHECKPOINT_VERSION = 1;
 const CRC_END = 9;
 
 /** Builds the error for a file whose durable data was lost or changed. The file is left as it is. */
-export const damaged = (path: string, what: string, cause?: unknown): LogError =>
+export const damagedFileError = (path: string, what: string, cause?: unknown): LogError =>
   new LogError('corrupt', `${path} is damaged: ${what}`, { cause });
 
 /** False if `read` finds no file, or a damaged or unreadable one. */
@@ -94,7 +94,7 @@ export function isReadable(read: () => unknown): boolean {
 }
 
 /** Whether the error means that the disk is full. Unlike after other disk errors, the write can be retried. */
-export const isFull = (error: unknown): boolean =>
+export const isDiskFullError = (error: unknown): boolean =>
   (error instanceof LogError && error.kind === 'diskFull') ||
   (error instanceof DiskError && error.code === 'FULL');
 
@@ -117,10 +117,10 @@ interface StateFields {
   readonly agreed?: unknown;
 }
 
-const statePath = (directory: string): string => `${directory}/${STATE_FILE}`;
+const statePath = (directory: string): string => `${directory}/${QUORUM_STATE_FILE}`;
 
 function encodeState(
-  { clusterId, nodeId }: StateOwner,
+  { clusterId, nodeId }: QuorumFilesOwner,
   identity: VoterIdentity,
   state: HardState,
   crc32c: Crc32c,
@@ -140,15 +140,15 @@ const keyFields = ({ id, directoryId }: ReplicaKey): { id: number; directoryId: 
   directoryId,
 });
 
-export interface StateFile {
-  readonly owner: StateOwner;
+export interface QuorumStateFile {
+  readonly owner: QuorumFilesOwner;
   readonly directory: string;
 }
 
 /** Replaces the file `quorum-state`, and resolves when it is durable. Calls must not overlap. */
-export const writeState = (
+export const writeQuorumState = (
   deps: QuorumFilesDeps,
-  { owner, directory }: StateFile,
+  { owner, directory }: QuorumStateFile,
   identity: VoterIdentity,
   state: HardState,
 ): Promise<void> =>
@@ -159,23 +159,23 @@ export const writeState = (
   );
 
 /** Replaces the file `quorum-state` synchronously. It is durable when this returns. */
-export const writeStateNow = (
+export const writeQuorumStateSync = (
   deps: QuorumFilesDeps,
-  { owner, directory }: StateFile,
+  { owner, directory }: QuorumStateFile,
   identity: VoterIdentity,
   state: HardState,
 ): void =>
   replaceFileNow(deps.disk, statePath(directory), encodeState(owner, identity, state, deps.crc32c));
 
 /** Reads the file `quorum-state`, if it exists. Throws a LogError if it is damaged or belongs to another node. */
-export function readState(
+export function readQuorumState(
   deps: QuorumFilesDeps,
-  { owner, directory }: StateFile,
-): FoundState | undefined {
+  { owner, directory }: QuorumStateFile,
+): LoadedQuorumState | undefined {
   const path = statePath(directory);
   const bytes = readFile(deps.disk, path);
   if (bytes === undefined) return undefined;
-  let state: FoundState;
+  let state: LoadedQuorumState;
   let found: StateFields;
   try {
     found = fieldsOf(JSON.parse(utf8Decode(bytes)));
@@ -189,7 +189,7 @@ export function readState(
     state = stateOf(found);
   } catch (error) {
     if (!(error instanceof RangeError) && !(error instanceof SyntaxError)) throw error;
-    throw damaged(path, error.message, error);
+    throw damagedFileError(path, error.message, error);
   }
   const { clusterId, nodeId } = owner;
   if (found.clusterId === clusterId && found.nodeId === nodeId) return state;
@@ -211,7 +211,7 @@ function checkCrc(found: StateFields, crc32c: Crc32c): void {
   if (crc32c(utf8Encode(JSON.stringify(fields))) !== crc) throw new RangeError('the CRC is wrong');
 }
 
-function stateOf(found: StateFields): FoundState {
+function stateOf(found: StateFields): LoadedQuorumState {
   const isOld = found.version === 1;
   if (!isOld && found.version !== STATE_VERSION) {
     throw new RangeError(`version is ${String(found.version)}, expected ${STATE_VERSION}`);
@@ -233,7 +233,7 @@ function stateOf(found: StateFields): FoundState {
   };
 }
 
-function foundingOf(founding: unknown): Founding | undefined {
+function foundingOf(founding: unknown): BootstrapProposal | undefined {
   if (founding === null) return undefined;
   const { members, agreed } = fieldsOf(founding);
   return { members: decodeMembers(members), agreed: agreed === true };
@@ -304,7 +304,7 @@ export function readNewestCheckpoint(
     const isDamage =
       error instanceof RangeError || error instanceof SyntaxError || error instanceof BytesError;
     if (!isDamage) throw error;
-    throw damaged(path, error.message, error);
+    throw damagedFileError(path, error.message, error);
   }
 }
 

@@ -35,7 +35,7 @@ export const ENTRY_KINDS: readonly EntryKind[] = ['data', 'configuration', 'lead
 
 export type WireBody = Exclude<RaftMessageBody, { readonly case: undefined }>;
 /** The body of any Raft message other than a snapshot. Only snapshots are split into several network messages. */
-export type WholeBody = Exclude<MessageBody, InstallSnapshot>;
+export type NonSnapshotBody = Exclude<MessageBody, InstallSnapshot>;
 
 export const envelopeToWire = (
   clusterId: string,
@@ -51,7 +51,7 @@ export const envelopeToWire = (
   body,
 });
 
-export function bodyToWire(body: WholeBody): WireBody {
+export function bodyToWire(body: NonSnapshotBody): WireBody {
   switch (body.kind) {
     case 'preVote': {
       const { lastIndex, lastTerm, nextTerm } = body;
@@ -115,7 +115,7 @@ function appendReplyToWire(reply: AppendReply): RaftAppendResponse {
 
 /** Decodes the sender, receiver and term of a Raft message. Throws MalformedMessage if they are invalid. */
 export function envelopeFromWire(wire: RaftMessage): Envelope {
-  return checked(() => ({
+  return decodeOrMalformed(() => ({
     from: { id: brokerId(wire.from), directoryId: directoryIdOf(wire.fromDirectoryId) },
     to: { id: brokerId(wire.to), directoryId: directoryIdOf(wire.toDirectoryId) },
     term: toTerm(wire.term),
@@ -125,7 +125,7 @@ export function envelopeFromWire(wire: RaftMessage): Envelope {
 /** Decodes any Raft message except a snapshot chunk. Throws MalformedMessage if it is invalid. */
 export function messageFromWire(wire: RaftMessage): Message {
   const envelope = envelopeFromWire(wire);
-  return { ...envelope, body: checked(() => bodyFromWire(wire.body)) };
+  return { ...envelope, body: decodeOrMalformed(() => bodyFromWire(wire.body)) };
 }
 
 function bodyFromWire(wire: RaftMessageBody): MessageBody {
@@ -203,7 +203,7 @@ function appendReplyFromWire(wire: RaftAppendResponse): MessageBody {
 }
 
 /** Runs `make`, and turns its range and syntax errors into a MalformedMessage: they are the peer's fault. */
-export function checked<Value>(make: () => Value): Value {
+export function decodeOrMalformed<Value>(make: () => Value): Value {
   try {
     return make();
   } catch (error) {

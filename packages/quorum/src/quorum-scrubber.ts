@@ -9,10 +9,10 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import type { Counter, Ports, TimerHandle } from '@relevo/base/ports';
-import { isFull } from './quorum-files.ts';
+import { isDiskFullError } from './quorum-files.ts';
 import type { QuorumStorage } from './quorum-storage.ts';
 import type { QuorumScrubOptions } from './quorum-types.ts';
-import type { Snapshots } from './snapshots.ts';
+import type { Snapshotter } from './snapshots.ts';
 import { lacksDescriptors } from '@relevo/log/files/log-error';
 
 const PIECE_BYTES = 128 * 1024;
@@ -25,7 +25,7 @@ const OFF: QuorumScrubOptions = { intervalMs: 0, bytesPerSecond: Infinity };
 
 export interface QuorumScrubberDeps extends Pick<Ports, 'timers' | 'logger' | 'metrics'> {
   readonly storage: QuorumStorage;
-  readonly snapshots: Snapshots;
+  readonly snapshots: Snapshotter;
   /** A repair has failed, so the state of the files is unknown. */
   readonly onFailure: (error: unknown) => void;
 }
@@ -70,7 +70,7 @@ export class QuorumScrubber {
           logger.warn('skipped a scrub of the quorum: raise the limit of open files', {});
           continue;
         }
-        if (!isFull(error)) return onFailure(error);
+        if (!isDiskFullError(error)) return onFailure(error);
         logger.error('no room to repair a damaged file of the quorum: free some space', {
           why: messageOf(error),
         });
@@ -95,13 +95,13 @@ export class QuorumScrubber {
   async #dropDamaged(): Promise<void> {
     const { storage, snapshots } = this.#deps;
     const { repair } = storage.log;
-    if (this.#stopped || repair.review().length === 0) return;
+    if (this.#stopped || repair.recheckDamage().length === 0) return;
     do {
       await repair.seal();
-      const last = repair.review().at(-1);
+      const last = repair.recheckDamage().at(-1);
       if (last === undefined) return this.#repaired('the log');
       if (storage.snapshotIndex >= last.to - 1) storage.trim(storage.snapshotIndex);
-      else snapshots.cover(last.to - 1);
+      else snapshots.snapshotUpTo(last.to - 1);
     } while (await this.#pause(COVER_CHECK_MS));
   }
 

@@ -17,7 +17,7 @@ import { replaceFileNow } from '@relevo/log/files/checkpoint-file';
 import { TEMPORARY_SUFFIX } from '@relevo/log/files/file-names';
 import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
 import type { LogConfig } from '@relevo/log/files/log-config';
-import { LogError, kindOf, lacksDescriptors } from '@relevo/log/files/log-error';
+import { LogError, openErrorKindOf, lacksDescriptors } from '@relevo/log/files/log-error';
 import type { PartitionLogDeps } from '@relevo/log/segment/log-types';
 import { PartitionLog } from '@relevo/log/partition/partition-log';
 import { readHintSteps, runInSlices, runNow } from '@relevo/log/files/steps';
@@ -26,26 +26,31 @@ import type { Entry, Snapshot } from '@relevo/raft/messages';
 import type { EntryId } from '@relevo/raft/raft-log';
 import type { HardState, Ready } from '@relevo/raft/ready';
 import type { Member } from '@relevo/raft/configuration';
-import { DurableMark, MARK_FILE, NO_MARK, readMark } from './durable-mark.ts';
-import type { Mark, WrittenMark } from './durable-mark.ts';
+import {
+  DurableMark,
+  DURABLE_MARK_FILE,
+  NO_DURABLE_POSITION,
+  readDurableMark,
+} from './durable-mark.ts';
+import type { DurablePosition, WrittenDurableMark } from './durable-mark.ts';
 import { entriesOfBatches, entryToBatch } from './entry-batch.ts';
 import {
-  STATE_FILE,
+  QUORUM_STATE_FILE,
   checkpointName,
   checkpointNames,
-  damaged,
+  damagedFileError,
   decodeCheckpointFile,
   encodeCheckpointFile,
-  isFull,
+  isDiskFullError,
   isReadable,
   readNewestCheckpoint,
-  readState,
+  readQuorumState,
   writeCheckpoint,
-  writeState,
-  writeStateNow,
+  writeQuorumState,
+  writeQuorumStateSync,
 } from './quorum-files.ts';
-import type { FoundState, StateOwner, VoterIdentity } from './quorum-files.ts';
-import { hasSpares, retryingOpens } from '@relevo/log/files/descriptor-reserve';
+import type { LoadedQuorumState, QuorumFilesOwner, VoterIdentity } from './quorum-files.ts';
+import { hasSpareDescriptors, retryingOpens } from '@relevo/log/files/descriptor-reserve';
 import { refreshFiles } from '@relevo/log/recovery/refresh';
 
 const MIB = 2 ** 20;
@@ -67,7 +72,7 @@ export interface QuorumStorageDeps {
   readonly logger: Logger;
 }
 
-export interface QuorumStorageOptions extends StateOwner {
+export interface QuorumStorageOptions extends QuorumFilesOwner {
   /** The directory of the Raft files, without a trailing slash. It is created if it does not exist. */
   readonly directory: string;
   /** The identity of a voter that has no files yet. */
@@ -121,7 +126,7 @@ export class QuorumStorage {
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
       const message = `cannot open the metadata log in ${options.directory}: ${error.message}`;
-      throw new LogError(kindOf(error), message, { cause: error });
+      throw new LogError(openErrorKindOf(error), message, { cause: error });
     }
   }
 
@@ -168,14 +173,14 @@ export class QuorumStorage {
     const deps = this.#deps;
     const { directory } = this.#options;
     const names: string[] = [];
-    if (!isReadable(() => readMark(deps, directory))) {
+    if (!isReadable(() => readDurableMark(deps, directory))) {
       this.#isMarkDamaged = true;
       this.#repairMark();
-      names.push(MARK_FILE);
+      names.push(DURABLE_MARK_FILE);
     }
-    if (!isReadable(() => readState(deps, { owner: this.#options, directory }))) {
+    if (!isReadable(() => readQuorumState(deps, { owner: this.#options, directory }))) {
       await this.#writeState();
-      names.push(STATE_FILE);
+      names.push(QUORUM_STATE_FILE);
     }
     const snapshot = this.#snapshot;
     if (snapshot === undefined) return names;
@@ -191,9 +196,9 @@ export class QuorumStorage {
   }
 
   #repairMark(): void {
-    if (!this.#isMarkDamaged || this.#isWriting || !hasSpares(this.#deps.disk)) return;
+    if (!this.#isMarkDamaged || this.#isWriting || !hasSpareDescriptors(this.#deps.disk)) return;
     const old = this.#durable;
-    this.#durable = DurableMark.make(this.#deps, this.#options.directory, old.mark);
+    this.#durable = DurableMark.create(this.#deps, this.#options.directory, old.mark);
     this.#isMarkDamaged = false;
     old.close();
   }
@@ -219,7 +224,7 @@ export class QuorumStorage {
       this.#isWriting = false;
       this.#repairMark();
     } catch (error) {
-      if (!isFull(error) && !lacksDescriptors(error)) await this.#noteFailure();
+      if (!isDiskFullError(error) && !lacksDescriptors(error)) await this.#noteFailure();
       throw error;
     }
   }
@@ -260,7 +265,12 @@ export class QuorumStorage {
   #writeState(): Promise<void> {
     const { directory } = this.#options;
     const run = (): Promise<void> =>
-      writeState(this.#deps, { owner: this.#options, directory }, this.#identity, this.#hardState);
+      writeQuorumState(
+        this.#deps,
+        { owner: this.#options, directory },
+        this.#identity,
+        this.#hardState,
+      );
     const written = this.#stateWrites.then(run, run);
     this.#stateWrites = written;
     return written;
@@ -315,7 +325,7 @@ export class QuorumStorage {
   /** Removes the segments that a durable snapshot up to `index` covers completely. */
   trim(index: LogIndex): void {
     if (this.#log.state !== 'online' || index + 1 > this.#log.logEndOffset) return;
-    if (!hasSpares(this.#deps.disk)) return;
+    if (!hasSpareDescriptors(this.#deps.disk)) return;
     // Move the log start offset only to a segment boundary. The background check for damage skips
     // entries below the log start, but a restart reads whole segments and would fail on damage
     // there.
@@ -347,12 +357,12 @@ async function openStorage(
   for (const { name } of disk.list(directory)) {
     if (name.endsWith(TEMPORARY_SUFFIX)) disk.remove(`${directory}/${name}`);
   }
-  const found = readState(deps, { owner: options, directory }) ?? makeState(options, deps);
+  const found = readQuorumState(deps, { owner: options, directory }) ?? makeState(options, deps);
   const acceptLoss = options.acceptLoss === true;
   const mark = found.isOld || acceptLoss ? undefined : markOf(options, deps);
   const snapshot = readNewestCheckpoint(deps, directory);
   const problem = validateTerm(found.hardState.term);
-  if (problem !== undefined) throw damaged(directory, problem);
+  if (problem !== undefined) throw damagedFileError(directory, problem);
   let isOpen = false;
   const log = openLog(directory, {
     ...deps,
@@ -376,13 +386,13 @@ async function openStorage(
       mark?.failed === false && mark.index === last.index && mark.term === last.term;
     const durable = isCurrent
       ? DurableMark.reopen(deps, directory, mark)
-      : DurableMark.make(deps, directory, { ...NO_MARK, ...idOf(last) });
+      : DurableMark.create(deps, directory, { ...NO_DURABLE_POSITION, ...idOf(last) });
     // The file `durable-mark` names the last fsynced entry, so it had to be updated before the log
     // is emptied. Otherwise, after a crash, it could name a removed entry, which looks like data
     // loss.
     if (isReplaced) log.truncateFullyAndStartAt(offsetOf(last.index + 1));
     if (found.isOld || acceptLoss) {
-      writeStateNow(deps, { owner: options, directory }, identity, hardState);
+      writeQuorumStateSync(deps, { owner: options, directory }, identity, hardState);
     } else disk.syncDirectoryNow(directory);
     const parts = { log, durable, identity, hardState, snapshot };
     isOpen = true;
@@ -401,12 +411,12 @@ const idOf = ({ index, term }: EntryId): EntryId => ({ index, term });
 function checkBeginning(first: Offset, snapshot: Snapshot | undefined, directory: string): void {
   if (first <= (snapshot?.index ?? 0) + 1) return;
   const what = `the log starts at entry ${first}, but no snapshot covers the entries before it`;
-  throw damaged(directory, what);
+  throw damagedFileError(directory, what);
 }
 
 /** Throws if the Raft log has lost synced entries. `mark` names the last entry known to have been synced. */
 function checkMark(
-  mark: Mark,
+  mark: DurablePosition,
   inLog: readonly Entry[],
   snapshot: Snapshot | undefined,
   directory: string,
@@ -418,19 +428,19 @@ function checkMark(
     entry === undefined
       ? `the log ends at entry ${inLog.at(-1)?.index ?? 0}, but entry ${mark.index} was durable`
       : `entry ${mark.index} has term ${entry.term}, but the durable one had term ${mark.term}`;
-  throw damaged(directory, what);
+  throw damagedFileError(directory, what);
 }
 
 function checkEnd(last: EntryId, { commit, term }: HardState, directory: string): void {
   if (last.index < commit) {
-    throw damaged(
+    throw damagedFileError(
       directory,
       `the log ends at entry ${last.index}, but entry ${commit} was committed`,
     );
   }
   if (last.term > term) {
     const what = `the log has an entry of term ${last.term}, but quorum-state is at term ${term}`;
-    throw damaged(directory, what);
+    throw damagedFileError(directory, what);
   }
 }
 
@@ -443,7 +453,7 @@ const lowered = ({ term, vote, commit }: HardState, last: EntryId): HardState =>
 
 /** Upgrades a voter identity from the old file format, by taking the initial members from the configuration. */
 function ofOldCluster(
-  { identity, hardState }: FoundState,
+  { identity, hardState }: LoadedQuorumState,
   options: QuorumStorageOptions,
 ): VoterIdentity {
   if (hardState.term === 0) return identity;
@@ -455,35 +465,38 @@ function ofOldCluster(
   return { ...identity, founding: { members, agreed: true } };
 }
 
-function markOf(options: QuorumStorageOptions, deps: QuorumStorageDeps): WrittenMark {
+function markOf(options: QuorumStorageOptions, deps: QuorumStorageDeps): WrittenDurableMark {
   const { directory, hasDoubtfulFailures = false } = options;
-  let mark: WrittenMark | undefined;
+  let mark: WrittenDurableMark | undefined;
   try {
-    mark = readMark(deps, directory);
+    mark = readDurableMark(deps, directory);
   } catch (error) {
     if (!(error instanceof RangeError)) throw error;
-    throw damaged(directory, error.message, error);
+    throw damagedFileError(directory, error.message, error);
   }
-  if (mark === undefined) throw damaged(directory, 'durable-mark is missing');
+  if (mark === undefined) throw damagedFileError(directory, 'durable-mark is missing');
   // The mark names the last durable entry, so the log is still refused if it lacks any.
   if (mark.failed && hasDoubtfulFailures) runNow(refreshFiles(deps.disk, directory));
   else if (mark.failed) {
-    throw damaged(directory, 'a write or sync failed, so some of its data may not be on the disk');
+    throw damagedFileError(
+      directory,
+      'a write or sync failed, so some of its data may not be on the disk',
+    );
   }
   return mark;
 }
 
 /** Creates the state of a first start. Throws if a log or snapshot exists: then `quorum-state` was lost. */
-function makeState(options: QuorumStorageOptions, deps: QuorumStorageDeps): FoundState {
+function makeState(options: QuorumStorageOptions, deps: QuorumStorageDeps): LoadedQuorumState {
   const { directory, newIdentity } = options;
   const names = deps.disk.list(directory).map(({ name }) => name);
   const [other] = names.filter((name) => name.endsWith('.log') || name.endsWith('.checkpoint'));
   if (other !== undefined) {
-    throw damaged(directory, `it contains ${other}, but quorum-state is missing`);
+    throw damagedFileError(directory, `it contains ${other}, but quorum-state is missing`);
   }
   const identity = newIdentity();
-  DurableMark.make(deps, directory, NO_MARK).close();
-  writeStateNow(deps, { owner: options, directory }, identity, NEW_STATE);
+  DurableMark.create(deps, directory, NO_DURABLE_POSITION).close();
+  writeQuorumStateSync(deps, { owner: options, directory }, identity, NEW_STATE);
   const parent = directory.slice(0, directory.lastIndexOf('/'));
   if (parent !== '') deps.disk.syncDirectoryNow(parent);
   return { identity, hardState: NEW_STATE, isOld: false };
@@ -506,7 +519,7 @@ function openLog(directory: string, deps: QuorumStorageDeps & PartitionLogDeps):
     // `foreign` means that the log has an unexpected topic id. The file `quorum-state` has already
     // shown that the directory belongs to this node, so that id must be corrupt.
     if (error instanceof LogError && (error.kind === 'corrupt' || error.kind === 'foreign')) {
-      throw damaged(directory, withoutAdvice(error), error);
+      throw damagedFileError(directory, withoutAdvice(error), error);
     }
     throw error;
   }
@@ -533,7 +546,7 @@ async function readEntries(log: PartitionLog, directory: string): Promise<Entry[
     const isDamage =
       error instanceof RangeError || (error instanceof LogError && error.kind === 'corrupt');
     if (!isDamage) throw error;
-    throw damaged(directory, withoutAdvice(error), error);
+    throw damagedFileError(directory, withoutAdvice(error), error);
   }
   return entries;
 }

@@ -9,10 +9,10 @@ import type { Configuration } from '@relevo/raft/configuration';
 import type { RaftOptions } from '@relevo/raft/options';
 import type { PeerStatus } from '@relevo/raft/raft-node';
 import type { RoleName } from '@relevo/raft/ready';
-import { UNPINNED } from '@relevo/raft/replica-key';
+import { UNKNOWN_DIRECTORY_ID } from '@relevo/raft/replica-key';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { QuorumMembers } from '@relevo/rpc/gen/cluster/discovery';
-import type { ContentChecks } from './content-check.ts';
+import type { RaftPayloadValidators } from './content-check.ts';
 
 /** A committed entry for the state machine: `data` is empty for internal entries of Raft. */
 export interface AppliedEntry {
@@ -30,7 +30,8 @@ export interface QuorumLeadership {
 }
 
 /** The driver's I/O interfaces and state machine callbacks. Callbacks may call the driver, but must not throw. */
-export interface RaftDriverDeps extends LocalHealthDeps, ContentChecks, Omit<Ports, 'hmacSha256'> {
+export interface RaftDriverDeps
+  extends LocalHealthDeps, RaftPayloadValidators, Omit<Ports, 'hmacSha256'> {
   /** Applies entries, in order and without gaps. They must be applied when it returns. */
   readonly onCommitted: (entries: readonly AppliedEntry[]) => void;
   /** Replaces the state machine's state with a snapshot that covers the entries up to `index`. */
@@ -128,7 +129,7 @@ export interface QuorumPeer extends PeerStatus {
 }
 
 /** Builds the error with which a node stops when `peer` detects that it was restored from an old backup. */
-export function olderCopy(
+export function staleDataDirectoryError(
   { directory, incarnations }: RaftDriverOptions,
   peer: BrokerId,
   later: string,
@@ -147,7 +148,7 @@ export function olderCopy(
 const DEFAULT_ELECTION_MS = 500;
 const DEFAULT_HEARTBEAT_MS = 100;
 /** The most bytes of Raft entries to send or apply at a time: enough to change about 6,000 partitions. */
-export const SLICE_BYTES: number = 256 * 2 ** 10;
+export const ENTRY_BATCH_BYTES_MAX: number = 256 * 2 ** 10;
 
 /** Derives the Raft core's timeouts and size limits from the driver's options. */
 export function raftOptions(options: RaftDriverOptions): Partial<RaftOptions> {
@@ -157,8 +158,8 @@ export function raftOptions(options: RaftDriverOptions): Partial<RaftOptions> {
     heartbeatMs: Math.min(options.heartbeatIntervalMs ?? DEFAULT_HEARTBEAT_MS, minMs / 3),
     checkQuorumMs: 2 * minMs,
     transferTimeoutMs: 2 * minMs,
-    appendBytesMax: SLICE_BYTES,
-    committedBytesMax: SLICE_BYTES,
+    appendBytesMax: ENTRY_BATCH_BYTES_MAX,
+    committedBytesMax: ENTRY_BATCH_BYTES_MAX,
   };
 }
 
@@ -166,20 +167,24 @@ export function raftOptions(options: RaftDriverOptions): Partial<RaftOptions> {
  * An overloaded node multiplies its election timeout by `factor`. Returns a smaller factor if the
  * configured timeout is already above the default, so that an election cannot take minutes.
  */
-export function timeoutFactorFor(options: RaftDriverOptions, factor: number): number {
+export function electionTimeoutFactor(options: RaftDriverOptions, factor: number): number {
   const share = DEFAULT_ELECTION_MS / (options.electionTimeoutMs ?? DEFAULT_ELECTION_MS);
   return Math.max(1, factor * Math.min(1, share));
 }
 
 /** Returns the members and their current addresses. Before the cluster exists, returns the configured voters. */
-export function shownMembers(
+export function membersWithAddresses(
   known: Configuration | undefined,
   { voters }: RaftDriverOptions,
   addressOf: (id: BrokerId) => string | undefined,
 ): Configuration {
   if (known !== undefined && known.voters.length > 0) return withAddresses(known, addressOf);
   return makeConfiguration(
-    voters.map(({ id, address }) => ({ id: brokerId(id), directoryId: UNPINNED, address })),
+    voters.map(({ id, address }) => ({
+      id: brokerId(id),
+      directoryId: UNKNOWN_DIRECTORY_ID,
+      address,
+    })),
   );
 }
 

@@ -15,24 +15,24 @@ import type { Entry, Message } from '@relevo/raft/messages';
 import type { RaftOptions } from '@relevo/raft/options';
 import { RaftNode } from '@relevo/raft/raft-node';
 import type { Ready, SoftState } from '@relevo/raft/ready';
-import { stretched } from '@relevo/base/local-health';
+import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import { AddressBook } from './address-book.ts';
-import { validateContent } from './content-check.ts';
-import { Introductions } from './introductions.ts';
-import { LeaderWatch } from './leader-watch.ts';
-import { MemberUpkeep } from './member-upkeep.ts';
-import type { PeerMemory } from './peer-memory.ts';
+import { validateRaftPayloads } from './content-check.ts';
+import { VoterHandshakes } from './introductions.ts';
+import { LeaderlessMonitor } from './leader-watch.ts';
+import { MembershipReconciler } from './member-upkeep.ts';
+import type { PeerIncarnations } from './peer-memory.ts';
 import { PeerService } from './peer-service.ts';
-import { Peers } from './peers.ts';
+import { RaftPeers } from './peers.ts';
 import { QuorumMetrics } from './quorum-metrics.ts';
 import { QuorumScrubber } from './quorum-scrubber.ts';
 import type { QuorumStorage } from './quorum-storage.ts';
 import {
-  SLICE_BYTES,
-  olderCopy,
+  ENTRY_BATCH_BYTES_MAX,
+  staleDataDirectoryError,
   raftOptions,
-  shownMembers,
-  timeoutFactorFor,
+  membersWithAddresses,
+  electionTimeoutFactor,
 } from './quorum-types.ts';
 import type {
   RaftDriverDeps,
@@ -41,12 +41,12 @@ import type {
   QuorumStatus,
 } from './quorum-types.ts';
 import { ReadyWriter } from './ready-writer.ts';
-import { refusalOf } from './refusals.ts';
-import type { Refusal } from './refusals.ts';
-import { Snapshots } from './snapshots.ts';
-import { TermGrowth } from './term-growth.ts';
+import { raftRefusalError } from './refusals.ts';
+import type { RaftRefusal } from './refusals.ts';
+import { Snapshotter } from './snapshots.ts';
+import { TermGrowthLimiter } from './term-growth.ts';
 import { Voter, openVoter } from './voter.ts';
-import { WaitingCalls } from './waiting-calls.ts';
+import { PendingRaftRequests } from './waiting-calls.ts';
 
 /** If a disk write takes longer than this, the Raft leader transfers its leadership to another voter. */
 const DISK_STALL_MS = 1500;
@@ -67,24 +67,24 @@ export class RaftDriver {
   readonly #deps: RaftDriverDeps;
   readonly #options: RaftDriverOptions;
   readonly #raft: Partial<RaftOptions>;
-  readonly #calls = new WaitingCalls();
-  readonly #book: AddressBook;
-  readonly #peers: Peers;
+  readonly #calls = new PendingRaftRequests();
+  readonly #addressBook: AddressBook;
+  readonly #peers: RaftPeers;
   readonly #service: PeerService;
-  readonly #introductions: Introductions;
+  readonly #handshakes: VoterHandshakes;
   readonly #metrics: QuorumMetrics;
-  readonly #watch: LeaderWatch;
-  readonly #growth: TermGrowth;
+  readonly #leaderlessMonitor: LeaderlessMonitor;
+  readonly #termLimiter: TermGrowthLimiter;
   #state: State = 'new';
   #storage: QuorumStorage | undefined;
-  #memory: PeerMemory | undefined;
+  #peerIncarnations: PeerIncarnations | undefined;
   #stopping: Promise<void> | undefined;
   #core: RaftNode | undefined;
   #writer: ReadyWriter | undefined;
-  #snapshots: Snapshots | undefined;
+  #snapshots: Snapshotter | undefined;
   #scrubber: QuorumScrubber | undefined;
-  #upkeep: MemberUpkeep | undefined;
-  #soft: SoftState | undefined;
+  #membership: MembershipReconciler | undefined;
+  #softState: SoftState | undefined;
   #reported: QuorumLeadership | undefined;
   /** The newest term whose leader has had its first entry applied here. */
   #appliedTerm: Term | undefined;
@@ -103,26 +103,26 @@ export class RaftDriver {
     this.#deps = deps;
     this.#options = options;
     this.#raft = raftOptions(options);
-    this.#book = new AddressBook(options, deps.known);
+    this.#addressBook = new AddressBook(options, deps.known);
     this.#metrics = new QuorumMetrics(deps.metrics, () => this.status());
     // If this node sees no leader, it may have been removed from the quorum. So it repeats its
     // handshake with all voters, which makes the leader add it again.
-    this.#watch = new LeaderWatch(deps.logger, () => this.#introductions.askAll());
-    this.#growth = new TermGrowth(deps, (peer) => this.#introductions.ask(peer));
-    this.#peers = new Peers(deps, {
+    this.#leaderlessMonitor = new LeaderlessMonitor(deps.logger, () => this.#handshakes.askAll());
+    this.#termLimiter = new TermGrowthLimiter(deps, (peer) => this.#handshakes.ask(peer));
+    this.#peers = new RaftPeers(deps, {
       nodeId: options.nodeId,
       clusterId: options.clusterId,
       addressOf: (id) => this.addressOf(id),
       onUnreachable: (id, refused) => {
-        this.#with((core, nowMs) => core.peerUnreachable(id, { refused }, nowMs));
+        this.#stepCore((core, nowMs) => core.peerUnreachable(id, { refused }, nowMs));
       },
-      onRefused: (id) => this.#introductions.ask(id),
+      onRefused: (id) => this.#handshakes.ask(id),
       // Defer the call into the Raft core, because this can fire while its output is being handled.
       onSnapshotProgress: (id) => {
-        deps.timers.soon(() => this.#with((core, nowMs) => core.snapshotProgressed(id, nowMs)));
+        deps.timers.soon(() => this.#stepCore((core, nowMs) => core.snapshotProgressed(id, nowMs)));
       },
     });
-    this.#introductions = new Introductions(deps, options, this.#book);
+    this.#handshakes = new VoterHandshakes(deps, options, this.#addressBook);
     this.#service = new PeerService(options, deps, {
       closedBecause: () => CLOSED_BECAUSE[this.#state],
       isKnown: (id) => this.addressOf(id) !== undefined,
@@ -136,7 +136,7 @@ export class RaftDriver {
 
   /** The routes of the service `Raft`; they must be served before `start`. */
   routes(): Route[] {
-    return [...this.#service.routes(), ...this.#introductions.routes()];
+    return [...this.#service.routes(), ...this.#handshakes.routes()];
   }
 
   /**
@@ -145,23 +145,26 @@ export class RaftDriver {
    */
   async start(): Promise<void> {
     assert(this.#state === 'new', 'a quorum is started once', { state: this.#state });
-    const opened = await openVoter({ ...this.#options, isSole: this.#book.isSole }, this.#deps);
+    const opened = await openVoter(
+      { ...this.#options, isSole: this.#addressBook.isSole },
+      this.#deps,
+    );
     if (this.#isStopped()) return opened.storage.close();
     const { storage } = opened;
     this.#storage = storage;
-    this.#memory = opened.memory;
+    this.#peerIncarnations = opened.memory;
     const voter = new Voter(this.#options.nodeId, opened, {
-      onFounded: (members) => this.#with((core, nowMs) => core.found(members, nowMs)),
-      onMet: (peer) => this.#met(peer),
-      onOlderCopy: (peer, later) => this.#fail(olderCopy(this.#options, peer, later)),
-      onTerm: (peer, term) => this.#growth.confirmed(peer, term),
+      onFounded: (members) => this.#stepCore((core, nowMs) => core.bootstrap(members, nowMs)),
+      onMet: (peer) => this.#onHandshake(peer),
+      onOlderCopy: (peer, later) => this.#fail(staleDataDirectoryError(this.#options, peer, later)),
+      onTerm: (peer, term) => this.#termLimiter.confirmed(peer, term),
     });
     // Wait for the peers before applying the log: they may detect that it is from an old backup.
     const alone = this.#options.forceNewCluster === true;
     const hasVoted = voter.condition() === 'started';
-    await this.#introductions.start(voter, alone || hasVoted ? GREETING_MS : 0);
+    await this.#handshakes.start(voter, alone || hasVoted ? GREETING_MS : 0);
     if (this.#isStopped()) return;
-    if (alone) await this.#continueAlone(voter);
+    if (alone) await this.#forceNewCluster(voter);
     this.#state = 'running';
     const { hardState, snapshot, entries } = voter.stored;
     if (snapshot !== undefined) {
@@ -171,13 +174,13 @@ export class RaftDriver {
     const core = new RaftNode(
       {
         self: voter.key,
-        recovered: { hardState, snapshot, entries, bootstrap: voter.firstMembers() },
+        recovered: { hardState, snapshot, entries, bootstrap: voter.initialVoters() },
         raft: this.#raft,
       },
       { random: this.#deps.random, nowMs: this.#deps.clock.monotonicMs() },
     );
     this.#core = core;
-    voter.runs(core);
+    voter.attachCore(core);
     this.#writer = new ReadyWriter(
       { ...this.#deps, storage },
       {
@@ -185,7 +188,7 @@ export class RaftDriver {
         onFailure: (error) => this.#fail(error),
       },
     );
-    this.#snapshots = new Snapshots(
+    this.#snapshots = new Snapshotter(
       { ...this.#deps, storage, core },
       { ...this.#options, onFailure: (error) => this.#fail(error) },
     );
@@ -194,13 +197,13 @@ export class RaftDriver {
       this.#options.scrub,
     );
     if (this.#stopping === undefined) this.#scrubber.start();
-    this.#upkeep = new MemberUpkeep(this.#deps, {
+    this.#membership = new MembershipReconciler(this.#deps, {
       voters: this.#options.voters,
       delayMs: this.#options.wipedVoterDelayMs,
       hasObservers: () => this.#deps.hasObservers?.() ?? false,
       change: (change) => this.changeMembership(change),
     });
-    if (voter.isMember(voter.key)) opened.directory.removeSetAside();
+    if (voter.isMember(voter.key)) opened.directory.removeQuarantined();
     this.#deps.logger.info('quorum joined', {
       term: hardState.term,
       lastIndex: core.status().lastIndex,
@@ -210,20 +213,23 @@ export class RaftDriver {
     this.#pump();
   }
 
-  async #continueAlone(voter: Voter): Promise<void> {
-    const others = this.#introductions.started();
+  async #forceNewCluster(voter: Voter): Promise<void> {
+    const others = this.#handshakes.started();
     if (others.length > 0) {
       this.#deps.logger.warn('--force-new-cluster is ignored: other voters have a log', { others });
       return;
     }
-    if (voter.condition() !== 'started' && !this.#introductions.isFounder) {
+    if (voter.condition() !== 'started' && !this.#handshakes.isFounder) {
       this.#deps.logger.warn(
         '--force-new-cluster is ignored: this node has no log, and only joins',
         {},
       );
       return;
     }
-    await voter.continueAlone(this.#book.ownAddress, uuidFromBytes(this.#deps.random.bytes(16)));
+    await voter.forceNewCluster(
+      this.#addressBook.ownAddress,
+      uuidFromBytes(this.#deps.random.bytes(16)),
+    );
   }
 
   /** Stops the voter, even while it is starting. The caller should transfer leadership first. */
@@ -237,7 +243,7 @@ export class RaftDriver {
     await this.#writer?.stop();
     await this.#scrubber?.stop();
     await this.#snapshots?.stop();
-    await this.#memory?.close();
+    await this.#peerIncarnations?.close();
     await this.#storage?.close();
   }
 
@@ -340,7 +346,9 @@ export class RaftDriver {
       commitIndex: status?.commitIndex ?? logIndex(0),
       appliedIndex: this.#appliedIndex,
       lastIndex: status?.lastIndex ?? logIndex(0),
-      configuration: shownMembers(status?.configuration, this.#options, (id) => this.addressOf(id)),
+      configuration: membersWithAddresses(status?.configuration, this.#options, (id) =>
+        this.addressOf(id),
+      ),
       isChangePending: status?.changePending ?? false,
       peers: (status?.peers ?? []).map((peer) => ({
         ...peer,
@@ -351,12 +359,12 @@ export class RaftDriver {
 
   /** host:port of a member; undefined if the node is unknown. */
   addressOf(id: BrokerId): string | undefined {
-    return this.#book.addressOf(id);
+    return this.#addressBook.addressOf(id);
   }
 
   /** Contacts any voters whose addresses this node has newly learned. */
   meetVoters(): void {
-    this.#introductions.meetVoters();
+    this.#handshakes.meetVoters();
   }
 
   // ---------------------------------------------------------------------------------------------- driving
@@ -367,8 +375,8 @@ export class RaftDriver {
     const { term, from } = message;
     return (
       core.problemWith(message) ??
-      validateContent(message, this.#deps) ??
-      this.#growth.problemWith(term, core.term, from.id)
+      validateRaftPayloads(message, this.#deps) ??
+      this.#termLimiter.problemWith(term, core.term, from.id)
     );
   }
 
@@ -376,29 +384,30 @@ export class RaftDriver {
     this.#peers.heard(message.from.id);
     // Ignore a peer's messages until the peer has checked that this node was not restored from an
     // old backup. A leader skips this, because the voters that elected it have made that check.
-    if (this.#soft?.role !== 'leader' && !this.#introductions.isAcceptedBy(message.from.id)) return;
-    this.#with((core, nowMs) => {
+    if (this.#softState?.role !== 'leader' && !this.#handshakes.isAcceptedBy(message.from.id))
+      return;
+    this.#stepCore((core, nowMs) => {
       this.#deps.onWriting?.(this.#writer?.stalledForMs() ?? 0);
       const before = core.term;
       core.step(message, nowMs);
-      this.#growth.grown(before, core.term, message.from.id);
+      this.#termLimiter.grown(before, core.term, message.from.id);
     });
   }
 
   /** Handles another node's handshake: stores its address and, on the leader, adds it to the quorum if needed. */
-  #met(peer: Member): void {
-    this.#book.introduced(peer);
-    if (this.#soft?.role !== 'leader') return;
-    this.#with((core, nowMs) => this.#upkeep?.heard(peer, core.configuration, nowMs));
+  #onHandshake(peer: Member): void {
+    this.#addressBook.introduced(peer);
+    if (this.#softState?.role !== 'leader') return;
+    this.#stepCore((core, nowMs) => this.#membership?.onHandshake(peer, core.configuration, nowMs));
   }
 
   /** Passes an event to the core; its effects follow in the same turn of the event loop. */
-  #with(act: (core: RaftNode, nowMs: number) => void): void {
+  #stepCore(act: (core: RaftNode, nowMs: number) => void): void {
     const core = this.#core;
     if (core === undefined || this.#state !== 'running') return;
     try {
       const factor = this.#deps.localHealth?.electionFactor ?? 1;
-      core.stretchTimeouts(timeoutFactorFor(this.#options, factor));
+      core.stretchTimeouts(electionTimeoutFactor(this.#options, factor));
       act(core, this.#nowMs());
     } catch (error) {
       this.#fail(error);
@@ -423,17 +432,17 @@ export class RaftDriver {
     this.#pumping = true;
     try {
       let appliedBytes = 0;
-      while (this.#state === 'running' && appliedBytes < SLICE_BYTES) {
+      while (this.#state === 'running' && appliedBytes < ENTRY_BATCH_BYTES_MAX) {
         this.#commitMembers(core);
         const history = this.#storage?.identity.history ?? '';
-        if (this.#book.update(core.configuration, history)) this.meetVoters();
+        if (this.#addressBook.update(core.configuration, history)) this.meetVoters();
         this.#barrier = undefined;
         const ready = core.ready(this.#nowMs());
         if (ready === undefined) break;
-        this.#carryOut(ready);
+        this.#processReady(ready);
         for (const { data } of ready.committed) appliedBytes += data.length;
       }
-      if (appliedBytes >= SLICE_BYTES) this.#schedulePump();
+      if (appliedBytes >= ENTRY_BATCH_BYTES_MAX) this.#schedulePump();
       if (this.#state === 'running') this.#armTimer(core);
     } catch (error) {
       this.#fail(error);
@@ -442,7 +451,7 @@ export class RaftDriver {
     }
   }
 
-  #carryOut(ready: Ready): void {
+  #processReady(ready: Ready): void {
     this.#peers.send(ready.messages);
     if (ready.committed.length > 0) this.#apply(ready.committed);
     if (ready.softState !== undefined) this.#roleChanged(ready.softState);
@@ -499,13 +508,13 @@ export class RaftDriver {
     const delayMs = Math.max(0, dueMs - this.#nowMs());
     const handle = this.#deps.timers.after(delayMs, () => {
       this.#timer = undefined;
-      this.#with((running, nowMs) => {
+      this.#stepCore((running, nowMs) => {
         running.tick(nowMs);
         this.#checkDisk(running, nowMs);
-        if (this.#soft?.role === 'leader') this.#upkeep?.tick(running.status(), nowMs);
+        if (this.#softState?.role === 'leader') this.#membership?.tick(running.status(), nowMs);
         // Do not warn of a missing leader before this node has joined a cluster.
         if (running.configuration.voters.length === 0) return;
-        this.#watch.tick(
+        this.#leaderlessMonitor.tick(
           nowMs,
           this.#options.nodeId,
           () => running.configuration,
@@ -518,7 +527,11 @@ export class RaftDriver {
 
   #checkDisk(core: RaftNode, nowMs: number): void {
     const stalledMs = this.#writer?.stalledForMs() ?? 0;
-    if (stalledMs < stretched(this.#deps, DISK_STALL_MS) || this.#soft?.role !== 'leader') return;
+    if (
+      stalledMs < stretchedTimeoutMs(this.#deps, DISK_STALL_MS) ||
+      this.#softState?.role !== 'leader'
+    )
+      return;
     const result = core.transferLeadership(undefined, nowMs);
     if (!result.ok || core.status().transferTo === undefined) return;
     this.#deps.logger.warn('the disk hangs: handing over leadership of the quorum', {
@@ -531,7 +544,7 @@ export class RaftDriver {
 
   /** Makes a new cluster's leader write the member list to the log. It acts as leader once that is committed. */
   #commitMembers(core: RaftNode): void {
-    if (this.#membersAreCommitted || this.#soft?.role !== 'leader') return;
+    if (this.#membersAreCommitted || this.#softState?.role !== 'leader') return;
     const { leadsForSure, changePending, configurationIndex } = core.status();
     if (!leadsForSure || changePending) return;
     if (configurationIndex === 0) {
@@ -543,21 +556,21 @@ export class RaftDriver {
   }
 
   #roleChanged(soft: SoftState): void {
-    const before = this.#soft;
-    this.#soft = soft;
+    const before = this.#softState;
+    this.#softState = soft;
     this.#metrics.role(soft);
     if (soft.role !== 'leader') this.#membersAreCommitted = false;
     if (before?.role === 'leader' && (soft.role !== 'leader' || soft.term !== before.term)) {
       this.#calls.dropProposals();
-      this.#upkeep?.reset();
+      this.#membership?.reset();
     }
     if (soft.role !== 'leader') for (const tell of this.#leaderWaiters.splice(0)) tell();
-    this.#watch.observe(soft, this.#nowMs());
+    this.#leaderlessMonitor.observe(soft, this.#nowMs());
   }
 
   /** Calls `onLeadership` after a change. This node counts as leader only once an entry of its term is applied. */
   #report(): void {
-    const soft = this.#soft;
+    const soft = this.#softState;
     if (soft === undefined) return;
     const { role, term } = soft;
     const hasCommitted = this.#appliedTerm === term;
@@ -587,8 +600,8 @@ export class RaftDriver {
     void this.#scrubber?.stop();
     this.#peers.close();
     this.#service.close();
-    this.#introductions.close();
-    this.#upkeep?.reset();
+    this.#handshakes.close();
+    this.#membership?.reset();
     this.#calls.dropAll(new ApiError('NOT_CONTROLLER', `${why}; the outcome is unknown`));
     for (const tell of this.#leaderWaiters.splice(0)) tell();
     const before = this.#reported;
@@ -607,8 +620,8 @@ export class RaftDriver {
     throw new ApiError('NOT_CONTROLLER', CLOSED_BECAUSE[this.#state] ?? 'the node is starting');
   }
 
-  #refusal(reason: Refusal): ApiError {
-    return refusalOf(reason, this.status());
+  #refusal(reason: RaftRefusal): ApiError {
+    return raftRefusalError(reason, this.status());
   }
 
   #nowMs(): number {

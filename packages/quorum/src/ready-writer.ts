@@ -6,7 +6,7 @@
 import { messageOf } from '@relevo/base/errors';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { Ready } from '@relevo/raft/ready';
-import { isFull } from './quorum-files.ts';
+import { isDiskFullError } from './quorum-files.ts';
 import type { QuorumStorage } from './quorum-storage.ts';
 import { lacksDescriptors } from '@relevo/log/files/log-error';
 
@@ -90,13 +90,13 @@ export class ReadyWriter {
   }
 
   #failed(error: unknown, readies: readonly Ready[]): void {
-    if (!(isFull(error) || lacksDescriptors(error)) || this.#stopped) {
+    if (!(isDiskFullError(error) || lacksDescriptors(error)) || this.#stopped) {
       this.#stopped = true;
       this.#nowIdle();
       this.#events.onFailure(error);
       return;
     }
-    if (isFull(error))
+    if (isDiskFullError(error))
       this.#deps.logger.error('the disk is full: cannot write the metadata log; free some space', {
         error: messageOf(error),
         retryInMs: FULL_RETRY_MS,

@@ -2,9 +2,12 @@ import { ApiError } from '@relevo/base/errors';
 import type { QuorumStatus } from './quorum-types.ts';
 
 /** Why the Raft core does not accept a call now. */
-export type Refusal = 'notLeader' | 'tooLarge' | 'busy' | 'transferring';
+export type RaftRefusal = 'notLeader' | 'tooLarge' | 'busy' | 'transferring';
 
-export function refusalOf(reason: Refusal, { leaderId, leaderAddress }: QuorumStatus): ApiError {
+export function raftRefusalError(
+  reason: RaftRefusal,
+  { leaderId, leaderAddress }: QuorumStatus,
+): ApiError {
   switch (reason) {
     case 'notLeader': {
       const where = leaderId === undefined ? 'none is known' : `${leaderId} at ${leaderAddress}`;

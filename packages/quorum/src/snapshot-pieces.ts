@@ -7,10 +7,15 @@ import { logIndex, term as toTerm } from '@relevo/base/ids';
 import { decodeConfiguration, encodeConfiguration } from '@relevo/raft/configuration';
 import type { InstallSnapshot, Message, Snapshot } from '@relevo/raft/messages';
 import type { RaftMessage, RaftSnapshotRequest } from '@relevo/rpc/gen/cluster/raft';
-import { MalformedMessage, checked, envelopeFromWire, envelopeToWire } from './quorum-messages.ts';
+import {
+  MalformedMessage,
+  decodeOrMalformed,
+  envelopeFromWire,
+  envelopeToWire,
+} from './quorum-messages.ts';
 
 /** The size of a snapshot piece. It is small, because on a slow link other messages wait behind a few pieces. */
-export const PIECE_BYTES: number = 128 * 1024;
+export const SNAPSHOT_CHUNK_BYTES: number = 128 * 1024;
 /** The smallest snapshot piece that is accepted, except for the last piece. */
 const PIECE_BYTES_MIN = 16 * 1024;
 /** Larger snapshots are refused as invalid. */
@@ -22,15 +27,18 @@ export const isSnapshot = (message: Message): message is SnapshotMessage =>
   message.body.kind === 'snapshot';
 
 /** Splits a snapshot into wire messages. Even an empty snapshot yields one. */
-export function* piecesOf(clusterId: string, message: SnapshotMessage): Generator<RaftMessage> {
+export function* splitSnapshot(
+  clusterId: string,
+  message: SnapshotMessage,
+): Generator<RaftMessage> {
   const { index, term, configuration, data } = message.body.snapshot;
   const membership = encodeConfiguration(configuration);
-  for (let offset = 0; offset === 0 || offset < data.length; offset += PIECE_BYTES) {
+  for (let offset = 0; offset === 0 || offset < data.length; offset += SNAPSHOT_CHUNK_BYTES) {
     const value: RaftSnapshotRequest = {
       lastIndex: index,
       lastTerm: term,
       membership,
-      data: data.subarray(offset, offset + PIECE_BYTES),
+      data: data.subarray(offset, offset + SNAPSHOT_CHUNK_BYTES),
       offset,
       totalBytes: data.length,
     };
@@ -40,13 +48,13 @@ export function* piecesOf(clusterId: string, message: SnapshotMessage): Generato
 
 /** Reassembles a Raft snapshot from the chunks that arrive on one stream. */
 export class SnapshotAssembler {
-  #pieces: Uint8Array[] = [];
+  #chunks: Uint8Array[] = [];
   #received = 0;
   #totalBytes = 0;
   #index = -1;
 
   /** Adds a chunk, and returns the whole snapshot after the last one. Throws MalformedMessage for a bad chunk. */
-  take(wire: RaftMessage, piece: RaftSnapshotRequest): Message | undefined {
+  addChunk(wire: RaftMessage, piece: RaftSnapshotRequest): Message | undefined {
     const { offset, totalBytes, data, lastIndex } = piece;
     if (offset === 0) this.#begin(lastIndex, totalBytes);
     const isLast = offset + data.length === totalBytes;
@@ -59,10 +67,10 @@ export class SnapshotAssembler {
     }
     // Copy the chunk, so that its receive buffer can be freed. Do not allocate the whole snapshot
     // up front, because the sender's `totalBytes` cannot be trusted.
-    this.#pieces.push(data.slice());
+    this.#chunks.push(data.slice());
     this.#received += data.length;
     if (this.#received < totalBytes) return undefined;
-    const snapshot = checked(() => this.#whole(piece));
+    const snapshot = decodeOrMalformed(() => this.#assemble(piece));
     this.#begin(-1, 0);
     return { ...envelopeFromWire(wire), body: { kind: 'snapshot', snapshot } };
   }
@@ -73,16 +81,16 @@ export class SnapshotAssembler {
     }
     this.#index = index;
     this.#totalBytes = totalBytes;
-    this.#pieces = [];
+    this.#chunks = [];
     this.#received = 0;
   }
 
-  #whole({ lastIndex, lastTerm, membership }: RaftSnapshotRequest): Snapshot {
+  #assemble({ lastIndex, lastTerm, membership }: RaftSnapshotRequest): Snapshot {
     return {
       index: logIndex(lastIndex),
       term: toTerm(lastTerm),
       configuration: decodeConfiguration(membership),
-      data: concatBytes(this.#pieces),
+      data: concatBytes(this.#chunks),
     };
   }
 }

@@ -8,7 +8,7 @@ import type { Entry, Snapshot } from '@relevo/raft/messages';
 import type { RaftNode } from '@relevo/raft/raft-node';
 import type { QuorumStorage } from './quorum-storage.ts';
 
-export interface SnapshotsDeps {
+export interface SnapshotterDeps {
   readonly storage: QuorumStorage;
   readonly core: RaftNode;
   /** Encodes the state as it is at the time of the call. A large state may take several event loop turns. */
@@ -17,7 +17,7 @@ export interface SnapshotsDeps {
   readonly logger: Logger;
 }
 
-export interface SnapshotsOptions {
+export interface SnapshotterOptions {
   /** A snapshot is taken after this many entries. Default: 10,000. */
   readonly snapshotEntries?: number;
   /** A snapshot is also taken after this many bytes of entries. Default: the last one's size, at least 2 MiB. */
@@ -29,9 +29,9 @@ const DEFAULT_ENTRIES = 10_000;
 /** By default, the log must grow by at least this many bytes before its size triggers a snapshot. */
 const DEFAULT_BYTES_MIN = 2 * 2 ** 20;
 
-export class Snapshots {
-  readonly #deps: SnapshotsDeps;
-  readonly #options: SnapshotsOptions;
+export class Snapshotter {
+  readonly #deps: SnapshotterDeps;
+  readonly #options: SnapshotterOptions;
   #entries = 0;
   #bytes = 0;
   #defaultBytes = DEFAULT_BYTES_MIN;
@@ -41,7 +41,7 @@ export class Snapshots {
   #appliedIndex: LogIndex | undefined;
   #stopped = false;
 
-  constructor(deps: SnapshotsDeps, options: SnapshotsOptions) {
+  constructor(deps: SnapshotterDeps, options: SnapshotterOptions) {
     this.#deps = deps;
     this.#options = options;
   }
@@ -59,7 +59,7 @@ export class Snapshots {
   }
 
   /** Takes a snapshot now, provided that the entry at `index` is applied and no snapshot is being saved. */
-  cover(index: number): void {
+  snapshotUpTo(index: number): void {
     const applied = this.#appliedIndex;
     if (applied === undefined || applied < index) return;
     if (this.#saving === undefined && !this.#stopped) this.#createSnapshot(applied);

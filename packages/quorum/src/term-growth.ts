@@ -22,9 +22,9 @@ const UNCONFIRMED_MAX = 3;
 const TERMS_LEFT_MIN = 2 ** 28;
 
 /** True if the term is close to `TERM_MAX`. A quorum never gets that far by its own elections. */
-export const areNearlyUsedUp = (term: Term): boolean => TERM_MAX - term < TERMS_LEFT_MIN;
+export const isTermNearMax = (term: Term): boolean => TERM_MAX - term < TERMS_LEFT_MIN;
 
-export class TermGrowth {
+export class TermGrowthLimiter {
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #ask: (peer: BrokerId) => void;
@@ -34,7 +34,7 @@ export class TermGrowth {
   #asOfMs: number;
   /** How many messages were refused for an implausibly high term since a message last raised the local term. */
   #refused = 0;
-  #lineDueMs = -Infinity;
+  #nextLogMs = -Infinity;
 
   /** `ask` must request the peer's current Raft term, and pass the reply to the method `confirmed`. */
   constructor(
@@ -51,11 +51,11 @@ export class TermGrowth {
   problemWith(term: Term, ours: Term, from: BrokerId): string | undefined {
     const jump = term - ours;
     if (jump <= 0 || this.#isConfirmed(term, from)) return undefined;
-    const left = this.#left();
+    const left = this.#remainingBudget();
     if (jump <= left) return undefined;
     this.#refused++;
     this.#ask(from);
-    this.#tell(term, ours, from);
+    this.#logRefusals(term, ours, from);
     return `term ${term} is ${jump} above the term of this node, ${ours}, and node ${from} has not confirmed it`;
   }
 
@@ -67,24 +67,25 @@ export class TermGrowth {
   grown(before: Term, after: Term, from: BrokerId): void {
     if (after <= before) return;
     this.#refused = 0;
-    if (!this.#isConfirmed(after, from)) this.#budget = Math.max(0, this.#left() - after + before);
+    if (!this.#isConfirmed(after, from))
+      this.#budget = Math.max(0, this.#remainingBudget() - after + before);
   }
 
   #isConfirmed(term: Term, from: BrokerId): boolean {
     return term <= (this.#confirmed.get(from) ?? 0);
   }
 
-  #left(): number {
+  #remainingBudget(): number {
     const nowMs = this.#clock.monotonicMs();
     this.#budget = Math.min(BUDGET_MAX, this.#budget + (nowMs - this.#asOfMs) * BUDGET_PER_MS);
     this.#asOfMs = nowMs;
     return Math.floor(this.#budget);
   }
 
-  #tell(term: Term, ours: Term, from: BrokerId): void {
+  #logRefusals(term: Term, ours: Term, from: BrokerId): void {
     const nowMs = this.#clock.monotonicMs();
-    if (this.#refused < UNCONFIRMED_MAX || nowMs < this.#lineDueMs) return;
-    this.#lineDueMs = nowMs + LINE_EVERY_MS;
+    if (this.#refused < UNCONFIRMED_MAX || nowMs < this.#nextLogMs) return;
+    this.#nextLogMs = nowMs + LINE_EVERY_MS;
     this.#logger.error('refused messages that would raise the term of the quorum too far', {
       claimedSender: from,
       term,

@@ -22,23 +22,23 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
-import { numberOfStart } from '@relevo/base/incarnation';
+import { incarnationNumber } from '@relevo/base/incarnation';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk } from '@relevo/base/ports';
 import {
   decodeCheckpoint,
   encodeCheckpoint,
-  readHint,
+  readFileIfReadable,
   replaceFileNow,
 } from '@relevo/log/files/checkpoint-file';
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
-import { LogError, isUnreadable, kindOf } from '@relevo/log/files/log-error';
+import { LogError, isUnreadable, openErrorKindOf } from '@relevo/log/files/log-error';
 import type { Member } from '@relevo/raft/configuration';
-import { STATE_FILE, damaged } from './quorum-files.ts';
+import { QUORUM_STATE_FILE, damagedFileError } from './quorum-files.ts';
 import type { VoterIdentity } from './quorum-files.ts';
 import { QuorumStorage } from './quorum-storage.ts';
 import type { QuorumStorageDeps, StoredQuorum } from './quorum-storage.ts';
-import { retryingOpens, hasSpares } from '@relevo/log/files/descriptor-reserve';
+import { retryingOpens, hasSpareDescriptors } from '@relevo/log/files/descriptor-reserve';
 
 const VOTER_FILE = 'quorum-voter';
 /** These files count the voter's restarts, to detect a restored backup. There are two, in case one is damaged. */
@@ -83,7 +83,7 @@ const isLost = ({ kind, cause }: LogError): boolean =>
 export class VoterDirectory {
   readonly #options: VoterDirectoryOptions;
   readonly #deps: QuorumStorageDeps;
-  #isNoted: boolean;
+  #hasVoterMarker: boolean;
   /** How many times this voter has been started, including the current run. */
   #start = 1;
   #incarnations: readonly string[] = [];
@@ -91,7 +91,7 @@ export class VoterDirectory {
   constructor(options: VoterDirectoryOptions, deps: QuorumStorageDeps) {
     this.#options = options;
     this.#deps = deps;
-    this.#isNoted = deps.disk.exists(this.#notePath);
+    this.#hasVoterMarker = deps.disk.exists(this.#markerPath);
   }
 
   /** One id for each time that the node was started with this Raft log, oldest first, including this run. */
@@ -125,27 +125,27 @@ export class VoterDirectory {
 
   /** Whether the data directory has Raft files, or a marker file which says that it once had. */
   get hasFiles(): boolean {
-    return this.#isNoted || this.#deps.disk.exists(this.#directory);
+    return this.#hasVoterMarker || this.#deps.disk.exists(this.#directory);
   }
 
   #checkNotLost(): void {
     const { disk } = this.#deps;
-    if (!this.#isNoted && !this.#options.hasPartitions) return;
-    if (!disk.exists(`${this.#directory}/${STATE_FILE}`)) {
-      throw damaged(this.#directory, 'the files of the voter are gone');
+    if (!this.#hasVoterMarker && !this.#options.hasPartitions) return;
+    if (!disk.exists(`${this.#directory}/${QUORUM_STATE_FILE}`)) {
+      throw damagedFileError(this.#directory, 'the files of the voter are gone');
     }
-    if (!this.#isNoted) return;
+    if (!this.#hasVoterMarker) return;
     const own = this.#lastStart().number;
-    const noted = readStart(disk, this.#notePath).number;
+    const noted = readStart(disk, this.#markerPath).number;
     this.#start = Math.max(own, noted) + 1;
     if (own >= noted) return;
     const message = `it is an older copy: it is from start ${own} of the voter, which has started ${noted} times`;
-    throw damaged(this.#directory, message);
+    throw damagedFileError(this.#directory, message);
   }
 
   #rejoin(error: LogError): Promise<OpenedVoter> {
-    const setAside = this.#setAside();
-    if (setAside === undefined && !this.#isNoted) {
+    const setAside = this.#quarantine();
+    if (setAside === undefined && !this.#hasVoterMarker) {
       this.#deps.logger.warn(
         'this node has partitions but no quorum log: it joins as a new voter',
         {
@@ -181,7 +181,7 @@ export class VoterDirectory {
       return await this.#open({ rejoins: false, acceptLoss: true });
     } catch (again) {
       if (!(again instanceof LogError) || again.kind !== 'corrupt') throw again;
-      const setAside = this.#setAside();
+      const setAside = this.#quarantine();
       this.#deps.logger.warn('the quorum log is unreadable: starting with an empty one', {
         setAside,
       });
@@ -190,7 +190,7 @@ export class VoterDirectory {
   }
 
   /** Renames the directory durably; returns undefined if it does not exist. */
-  #setAside(): string | undefined {
+  #quarantine(): string | undefined {
     const { disk } = this.#deps;
     const { root } = this.#options;
     if (!disk.exists(this.#directory)) return undefined;
@@ -203,10 +203,10 @@ export class VoterDirectory {
   }
 
   /** Durably writes a marker file that says this node is a voter, so that a loss of its Raft log is noticed. */
-  note(): void {
-    if (this.#isNoted) return;
-    this.#noteStart();
-    this.#isNoted = true;
+  writeVoterMarker(): void {
+    if (this.#hasVoterMarker) return;
+    this.#recordStart();
+    this.#hasVoterMarker = true;
   }
 
   /**
@@ -214,21 +214,21 @@ export class VoterDirectory {
    * Startup takes a lower number inside to mean that the directory was restored from an old backup.
    * In the other order, a crash between the writes would look like that too. Throws a DiskError.
    */
-  #noteStart(): void {
+  #recordStart(): void {
     const { disk } = this.#deps;
     const start = `${START}${this.#start}`;
     for (const path of this.#startPaths) {
       replaceFileNow(disk, path, encodeCheckpoint([start, ...this.#incarnations]));
     }
     const text = `This node is a voter; if ${QUORUM_DIRECTORY}/ is missing, its log is lost.`;
-    replaceFileNow(disk, this.#notePath, encodeCheckpoint([text, start]));
+    replaceFileNow(disk, this.#markerPath, encodeCheckpoint([text, start]));
   }
 
   /** Deletes the damaged Raft directories that were renamed earlier. Call it once the node has rejoined. */
-  removeSetAside(): void {
+  removeQuarantined(): void {
     const { disk, logger } = this.#deps;
     const { root } = this.#options;
-    if (!hasSpares(disk)) return;
+    if (!hasSpareDescriptors(disk)) return;
     for (const { name, directory } of disk.list(root)) {
       if (!directory || !name.startsWith(SET_ASIDE)) continue;
       disk.removeTree(`${root}/${name}`);
@@ -254,7 +254,7 @@ export class VoterDirectory {
       {
         ...whose,
         hasDoubtfulFailures: this.#options.hasDoubtfulFailures,
-        beforePromise: () => this.note(),
+        beforePromise: () => this.writeVoterMarker(),
       },
       this.#deps,
     );
@@ -265,11 +265,11 @@ export class VoterDirectory {
     );
     try {
       // Update the restart counter. A new voter skips this until it has Raft state to lose.
-      if (this.#isNoted) this.#noteStart();
+      if (this.#hasVoterMarker) this.#recordStart();
     } catch (error) {
       await opened.storage.close();
       if (!(error instanceof DiskError)) throw error;
-      const kind = kindOf(error);
+      const kind = openErrorKindOf(error);
       const message = `cannot record the start of the voter in ${directory}: ${error.message}`;
       throw new LogError(kind, message, { cause: error });
     }
@@ -291,7 +291,7 @@ export class VoterDirectory {
       .reduce((one, other) => (other.number > one.number ? other : one));
   }
 
-  get #notePath(): string {
+  get #markerPath(): string {
     return `${this.#options.root}/${VOTER_FILE}`;
   }
 }
@@ -303,12 +303,12 @@ interface Start {
 }
 
 function readStart(disk: Disk, path: string): Start {
-  const bytes = readHint(disk, path);
+  const bytes = readFileIfReadable(disk, path);
   const lines = (bytes === undefined ? undefined : decodeCheckpoint(bytes)) ?? [];
   const line = lines.find((each) => each.startsWith(START));
   const count = Number(line?.slice(START.length));
   return {
     number: Number.isSafeInteger(count) ? count : 0,
-    incarnations: lines.filter((each) => numberOfStart(each) !== undefined),
+    incarnations: lines.filter((each) => incarnationNumber(each) !== undefined),
   };
 }

@@ -6,20 +6,20 @@ import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
 import {
   encodeConfiguration,
   findMember,
-  isReplica,
+  matchesReplica,
   makeConfiguration,
 } from '@relevo/raft/configuration';
 import type { Configuration, Member } from '@relevo/raft/configuration';
 import { sameReplica } from '@relevo/raft/core';
-import { UNPINNED } from '@relevo/raft/replica-key';
+import { UNKNOWN_DIRECTORY_ID } from '@relevo/raft/replica-key';
 import type { Entry } from '@relevo/raft/messages';
 import type { ReplicaKey } from '@relevo/raft/replica-key';
 import type { RaftNode } from '@relevo/raft/raft-node';
 import type { HardState, Ready } from '@relevo/raft/ready';
-import type { IntroducedVoter, VoterCondition } from './introductions.ts';
-import { PeerMemory } from './peer-memory.ts';
+import type { HandshakeVoter, VoterCondition } from './introductions.ts';
+import { PeerIncarnations } from './peer-memory.ts';
 import type { QuorumStorageDeps, StoredQuorum } from './quorum-storage.ts';
-import { areNearlyUsedUp } from './term-growth.ts';
+import { isTermNearMax } from './term-growth.ts';
 import { VoterDirectory } from './voter-directory.ts';
 import type { OpenedVoter } from './voter-directory.ts';
 
@@ -41,7 +41,7 @@ export interface VoterOptions {
 export interface VoterDeps extends OpenedVoter {
   readonly logger: Logger;
   readonly directory: VoterDirectory;
-  readonly memory: PeerMemory;
+  readonly memory: PeerIncarnations;
 }
 
 /** Opens the files of the voter; see `VoterDirectory.open` for the errors. */
@@ -59,7 +59,7 @@ export async function openVoter(
       newDirectoryId: () => uuidFromBytes(deps.random.bytes(16)),
       configured: voters.map(({ id, address }) => ({
         id: brokerId(id),
-        directoryId: UNPINNED,
+        directoryId: UNKNOWN_DIRECTORY_ID,
         address,
       })),
       isSole: options.isSole,
@@ -71,7 +71,7 @@ export async function openVoter(
     deps,
   );
   const opened = await directory.open();
-  const memory = new PeerMemory(`${root}/${QUORUM_DIRECTORY}`, deps);
+  const memory = new PeerIncarnations(`${root}/${QUORUM_DIRECTORY}`, deps);
   return { ...opened, logger: deps.logger, directory, memory };
 }
 
@@ -86,7 +86,7 @@ export interface VoterEvents {
   readonly onTerm: (peer: BrokerId, term: number) => void;
 }
 
-export class Voter implements IntroducedVoter {
+export class Voter implements HandshakeVoter {
   readonly key: ReplicaKey;
   readonly #deps: VoterDeps;
   readonly #events: VoterEvents;
@@ -99,7 +99,7 @@ export class Voter implements IntroducedVoter {
     this.#deps = deps;
     this.#events = events;
     this.#stored = deps.stored;
-    if (this.condition() === 'started') deps.directory.note();
+    if (this.condition() === 'started') deps.directory.writeVoterMarker();
   }
 
   /** The initial state of the Raft core. */
@@ -108,12 +108,12 @@ export class Voter implements IntroducedVoter {
   }
 
   /** Attaches the running Raft core. From now on, the term and members are read from it, not from storage. */
-  runs(core: RaftNode): void {
+  attachCore(core: RaftNode): void {
     this.#core = core;
   }
 
   /** The cluster's initial voters. Empty until all of them have agreed on that list. */
-  firstMembers(): Configuration {
+  initialVoters(): Configuration {
     const { founding } = this.#deps.storage.identity;
     return makeConfiguration(founding?.agreed === true ? founding.members : []);
   }
@@ -140,7 +140,7 @@ export class Voter implements IntroducedVoter {
   isMember(key: ReplicaKey): boolean {
     const member =
       this.#core === undefined ? undefined : findMember(this.#core.configuration, key.id);
-    return member !== undefined && isReplica(member.member, key);
+    return member !== undefined && matchesReplica(member.member, key);
   }
 
   async bind(members: readonly Member[]): Promise<boolean> {
@@ -154,7 +154,7 @@ export class Voter implements IntroducedVoter {
     // Store the member list before telling other voters that it is accepted. A single-node cluster
     // has nobody to tell, and skips the write.
     if (members.length > 1) {
-      directory.note();
+      directory.writeVoterMarker();
       await storage.writeIdentity();
     }
     // Check again: during the write, this node may have voted or accepted a different member list.
@@ -209,10 +209,10 @@ export class Voter implements IntroducedVoter {
   }
 
   /** Implements `--force-new-cluster`: makes this node the only voter, keeping its log. */
-  async continueAlone(address: string, history: Uuid): Promise<void> {
+  async forceNewCluster(address: string, history: Uuid): Promise<void> {
     const { storage, directory, logger } = this.#deps;
     const members = [{ ...this.key, address }];
-    directory.note();
+    directory.writeVoterMarker();
     if (this.condition() !== 'started') {
       const founding = { members, agreed: true };
       storage.changeIdentity({ founding, history: historyOf(members) });
@@ -227,7 +227,7 @@ export class Voter implements IntroducedVoter {
     const last = entries.at(-1) ?? snapshot;
     // If the term is about to overflow, go back to the term of the last log entry. Reusing terms is
     // safe here, because all other voters that saw them are being removed from the quorum.
-    const base = areNearlyUsedUp(hardState.term) ? (last?.term ?? 0) : hardState.term;
+    const base = isTermNearMax(hardState.term) ? (last?.term ?? 0) : hardState.term;
     const term = toTerm(base + 1);
     const entry: Entry = {
       index: logIndex((last?.index ?? 0) + 1),

@@ -22,13 +22,13 @@ interface ReadWaiter {
 }
 
 /** The outcome is unknown: the next leader may or may not commit the entry. */
-export const leadershipLost = (what: string): ApiError =>
+export const leadershipLostError = (what: string): ApiError =>
   new ApiError(
     'NOT_CONTROLLER',
     `this node lost the leadership of the quorum: the outcome of ${what} is unknown; ask the new leader`,
   );
 
-export class WaitingCalls {
+export class PendingRaftRequests {
   /** The proposals that wait to be applied, in the order of their log indexes. */
   #proposals: ProposalWaiter[] = [];
   /** The reads that wait for a majority to confirm this leader, by the id that was passed to the Raft core. */
@@ -59,7 +59,7 @@ export class WaitingCalls {
   dropRead(context: number): void {
     const read = this.#reads.get(context);
     this.#reads.delete(context);
-    read?.reject(leadershipLost('a read'));
+    read?.reject(leadershipLostError('a read'));
   }
 
   /** Settles the proposals up to these applied entries. A proposal fails if its entry has another term. */
@@ -68,7 +68,7 @@ export class WaitingCalls {
       while (this.#proposals[0] !== undefined && this.#proposals[0].index <= index) {
         const [proposal] = this.#proposals.splice(0, 1);
         if (proposal?.index === index && proposal.term === term) proposal.resolve(index);
-        else proposal?.reject(leadershipLost('a proposal'));
+        else proposal?.reject(leadershipLostError('a proposal'));
       }
     }
   }
@@ -84,7 +84,8 @@ export class WaitingCalls {
 
   /** Leadership is lost: the outcome of all proposals is unknown. */
   dropProposals(): void {
-    for (const proposal of this.#proposals.splice(0)) proposal.reject(leadershipLost('a proposal'));
+    for (const proposal of this.#proposals.splice(0))
+      proposal.reject(leadershipLostError('a proposal'));
   }
 
   /** Rejects all waiting proposals and reads, because the quorum has stopped. */

@@ -3,7 +3,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import type { Ports } from '@relevo/base/ports';
 import { RaftService } from '@relevo/rpc/gen/cluster/raft';
 import type { RaftMessage, RaftMessageBody } from '@relevo/rpc/gen/cluster/raft';
-import { TermGrowth } from '#compiled/term-growth';
+import { TermGrowthLimiter } from '#compiled/term-growth';
 import { QuorumWorld } from './quorum-world.ts';
 
 const DISK = 'AAAAAAAAAAAAAAAAAAAAAA';
@@ -155,7 +155,7 @@ test('a voter that hears from a leader only accepts candidates for the next term
 
 test('a quorum that has reached its last term logs it, and can start over with --force-new-cluster', async () => {
   // With the limit, it would take seven years to get there.
-  const limit = vi.spyOn(TermGrowth.prototype, 'problemWith').mockReturnValue(undefined);
+  const limit = vi.spyOn(TermGrowthLimiter.prototype, 'problemWith').mockReturnValue(undefined);
   onTestFinished(() => limit.mockRestore());
   const it = new QuorumWorld([1, 2, 3]);
   await it.world.run(async () => {

@@ -8,7 +8,7 @@ import { assert, unreachable } from '@relevo/base/assert';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { brokerId, uuid, type BrokerId } from '@relevo/base/ids';
 import { MEMBERS_MAX } from './limits.ts';
-import { UNPINNED, type DirectoryId, type ReplicaKey } from './replica-key.ts';
+import { UNKNOWN_DIRECTORY_ID, type DirectoryId, type ReplicaKey } from './replica-key.ts';
 
 export interface Member extends ReplicaKey {
   /** `host:port`. Only the networking code uses it, not the Raft algorithm. */
@@ -21,14 +21,14 @@ export interface Configuration {
   /** Learners receive the log and answer vote requests, but do not count for majorities and cannot be elected. */
   readonly learners: readonly Member[];
   /** Planned changes to the set of voters. Absent if there are none. */
-  readonly intents?: Intents;
+  readonly intents?: PlannedVoterChanges;
 }
 
 /**
  * Planned changes to the set of voters. The Raft algorithm only stores them; its caller acts on
  * them. They are replicated with the member list, so a new leader can finish a multi-step change.
  */
-export interface Intents {
+export interface PlannedVoterChanges {
   /** The nodes that were removed from the voters on request. */
   readonly removed: readonly BrokerId[];
   /** Former voters whose disks are being replaced. They will be made voters again afterwards. */
@@ -37,12 +37,12 @@ export interface Intents {
   readonly vacant?: readonly BrokerId[];
 }
 
-export const intentsOf = ({ intents }: Configuration): Intents =>
+export const plannedVoterChangesOf = ({ intents }: Configuration): PlannedVoterChanges =>
   intents ?? { removed: [], returning: [] };
 
 const withIntents = (
   { voters, learners }: Configuration,
-  { removed, returning, vacant = [] }: Intents,
+  { removed, returning, vacant = [] }: PlannedVoterChanges,
 ): Configuration =>
   removed.length + returning.length + vacant.length === 0
     ? { voters, learners }
@@ -53,7 +53,7 @@ const withIntents = (
  * reverse. `update` sets the addresses or missing directory ids of any number of members.
  * `intents`, if given, replaces the stored plan of future changes.
  */
-export type MembershipChange = { readonly intents?: Intents } & (
+export type MembershipChange = { readonly intents?: PlannedVoterChanges } & (
   | { readonly kind: 'addLearner'; readonly member: Member }
   | { readonly kind: 'promote'; readonly id: BrokerId }
   | { readonly kind: 'demote'; readonly id: BrokerId }
@@ -66,9 +66,9 @@ export type ChangeResult =
   | { readonly ok: false; readonly problem: string };
 
 /** True if `actual` is the replica `expected`: same id, and same directory if that is known. */
-export const isReplica = (expected: ReplicaKey, actual: ReplicaKey): boolean =>
+export const matchesReplica = (expected: ReplicaKey, actual: ReplicaKey): boolean =>
   expected.id === actual.id &&
-  (expected.directoryId === UNPINNED || expected.directoryId === actual.directoryId);
+  (expected.directoryId === UNKNOWN_DIRECTORY_ID || expected.directoryId === actual.directoryId);
 
 export const findMember = (
   configuration: Configuration,
@@ -93,7 +93,7 @@ export function withAddresses(
 }
 
 export const isVoter = (configuration: Configuration, key: ReplicaKey): boolean =>
-  configuration.voters.some((voter) => isReplica(voter, key));
+  configuration.voters.some((voter) => matchesReplica(voter, key));
 
 export const majorityOf = (voters: readonly unknown[]): number => Math.floor(voters.length / 2) + 1;
 
@@ -111,7 +111,7 @@ export function reachedByMajority(
 export function applyChange(before: Configuration, change: MembershipChange): ChangeResult {
   const result = changeMembers(before, change);
   if (!result.ok) return result;
-  const intents = change.intents ?? intentsOf(before);
+  const intents = change.intents ?? plannedVoterChangesOf(before);
   return { ok: true, configuration: withIntents(result.configuration, intents) };
 }
 
@@ -159,7 +159,7 @@ function addLearner(before: Configuration, member: Member): ChangeResult {
         'remove it first',
     );
   }
-  if (member.directoryId === UNPINNED) {
+  if (member.directoryId === UNKNOWN_DIRECTORY_ID) {
     return refused(`the directory id of node ${member.id} is missing`);
   }
   if (before.voters.length + before.learners.length >= MEMBERS_MAX) {
@@ -190,7 +190,7 @@ function update(before: Configuration, members: readonly Member[]): ChangeResult
   for (const member of members) {
     const present = findMember(before, member.id)?.member;
     if (present === undefined) return refused(`node ${member.id} is not a member`);
-    if (!isReplica(present, member)) {
+    if (!matchesReplica(present, member)) {
       return refused(
         `node ${member.id} is a member with directory ${present.directoryId}, not ` +
           `${member.directoryId}; remove it first`,
@@ -283,4 +283,4 @@ export function decodeMembers(value: unknown): Member[] {
 
 /** Parses a data directory id, which is a UUID or, if unknown, empty. Throws a RangeError otherwise. */
 export const directoryIdOf = (text: string): DirectoryId =>
-  text === UNPINNED ? UNPINNED : uuid(text);
+  text === UNKNOWN_DIRECTORY_ID ? UNKNOWN_DIRECTORY_ID : uuid(text);

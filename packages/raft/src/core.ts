@@ -20,7 +20,7 @@ import {
   type Term,
 } from '@relevo/base/ids';
 import type { Random } from '@relevo/base/ports';
-import { findMember, isReplica, isVoter, type Configuration } from './configuration.ts';
+import { findMember, matchesReplica, isVoter, type Configuration } from './configuration.ts';
 import { ConfigurationHistory } from './configuration-history.ts';
 import { TERM_MAX } from './limits.ts';
 import type { Entry, Message, MessageBody, Snapshot } from './messages.ts';
@@ -83,7 +83,7 @@ export interface LeaderContact {
 }
 
 /** The durable state that a replica starts from. */
-export interface Recovered {
+export interface RecoveredState {
   readonly hardState: HardState;
   readonly snapshot: Snapshot | undefined;
   /** The stored log entries. They start after the snapshot, or at index 1. */
@@ -92,7 +92,7 @@ export interface Recovered {
   readonly bootstrap: Configuration;
 }
 
-export class Core {
+export class RaftCore {
   readonly self: ReplicaKey;
   readonly options: RaftOptions;
   readonly random: Random;
@@ -138,7 +138,7 @@ export class Core {
 
   constructor(
     self: ReplicaKey,
-    recovered: Recovered,
+    recovered: RecoveredState,
     options: RaftOptions,
     deps: { readonly random: Random; readonly nowMs: number },
   ) {
@@ -173,7 +173,7 @@ export class Core {
     this.appliedIndex = base.index;
     this.commit = logIndex(Math.max(base.index, hardState.commit));
     this.electionDueMs = deps.nowMs;
-    this.waitAfterStart(deps.nowMs);
+    this.scheduleFirstPreVote(deps.nowMs);
     this.#electionTimeoutMs = drawWaitMs(options.election, deps.random);
   }
 
@@ -229,7 +229,7 @@ export class Core {
   /** Whether `key` matches a member of the quorum, by node id and, if that is known, by data directory id. */
   isMember(key: ReplicaKey): boolean {
     const member = this.replicaOf(key.id);
-    return member !== undefined && isReplica(member, key);
+    return member !== undefined && matchesReplica(member, key);
   }
 
   otherVoters(): readonly ReplicaKey[] {
@@ -294,16 +294,16 @@ export class Core {
   /** Restarts the election timeout with a new random value. */
   resetElectionTimeout(nowMs: number): void {
     this.#electionTimeoutMs = drawWaitMs(this.options.election, this.random);
-    this.waitForLeader(nowMs);
+    this.restartElectionTimer(nowMs);
   }
 
   /** Schedules the first pre-vote after a start. The wait is short, because no leader is known. */
-  waitAfterStart(nowMs: number): void {
+  scheduleFirstPreVote(nowMs: number): void {
     this.electionDueMs = nowMs + drawWaitMs(this.options.coldStart, this.random);
   }
 
   /** Restarts the election timer, without drawing a new random timeout. */
-  waitForLeader(nowMs: number): void {
+  restartElectionTimer(nowMs: number): void {
     this.#waitingSinceMs = nowMs;
     this.electionDueMs = this.#timeoutEndMs();
   }

@@ -6,7 +6,7 @@
 import { assert } from '@relevo/base/assert';
 import { term as toTerm, type BrokerId } from '@relevo/base/ids';
 import { isVoter, majorityOf } from './configuration.ts';
-import { sameReplica, type Ballot, type Core } from './core.ts';
+import { sameReplica, type Ballot, type RaftCore } from './core.ts';
 import { becomeLeader } from './leader.ts';
 import type { Message, PreVote, PreVoteReply, Vote, VoteReply } from './messages.ts';
 import { drawWaitMs, type WaitRange } from './options.ts';
@@ -16,14 +16,14 @@ import { drawWaitMs, type WaitRange } from './options.ts';
  * to disk only restarts the timer. It has not asked for votes yet, and a new election would add
  * more writes to its slow disk.
  */
-export function onElectionTimeout(core: Core, nowMs: number): void {
+export function onElectionTimeout(core: RaftCore, nowMs: number): void {
   const isWriting = core.role.kind === 'candidate' && core.durable.term !== core.term;
   if (isWriting) core.resetElectionTimeout(nowMs);
   else startPreVote(core, nowMs);
 }
 
 /** Asks the voters whether we would win an election. */
-function startPreVote(core: Core, nowMs: number): void {
+function startPreVote(core: RaftCore, nowMs: number): void {
   if (!core.electable) {
     core.becomeFollower(core.term, undefined, nowMs);
     core.resetElectionTimeout(nowMs);
@@ -47,7 +47,7 @@ function startPreVote(core: Core, nowMs: number): void {
 }
 
 /** Starts a new term. The vote requests go out when our own vote is durable. */
-export function startElection(core: Core, transfer: boolean, nowMs: number): void {
+export function startElection(core: RaftCore, transfer: boolean, nowMs: number): void {
   assert(core.electable, 'only an electable replica starts an election', {
     id: core.self.id,
   });
@@ -66,7 +66,7 @@ export function startElection(core: Core, transfer: boolean, nowMs: number): voi
 }
 
 /** Counts our own vote, now that it is on disk. */
-export function ownVoteIsDurable(core: Core, nowMs: number): void {
+export function onOwnVoteDurable(core: RaftCore, nowMs: number): void {
   const { role, durable, self } = core;
   if (role.kind !== 'candidate' || role.ballots.has(self.id)) return;
   if (durable.term !== core.term || durable.vote === undefined) return;
@@ -79,7 +79,12 @@ export function ownVoteIsDurable(core: Core, nowMs: number): void {
 /**
  * Answers a pre-vote. Must not change any state, whether it grants the vote or not.
  */
-export function answerPreVote(core: Core, message: Message, body: PreVote, nowMs: number): void {
+export function answerPreVote(
+  core: RaftCore,
+  message: Message,
+  body: PreVote,
+  nowMs: number,
+): void {
   const granted =
     body.nextTerm > core.term &&
     !core.leaderIsAlive(nowMs) &&
@@ -91,7 +96,7 @@ export function answerPreVote(core: Core, message: Message, body: PreVote, nowMs
  * Answers a vote request of our own term. The decision depends only on the logs, not on our
  * configuration: the candidate may know of newer members than we do.
  */
-export function answerVote(core: Core, message: Message, body: Vote, nowMs: number): void {
+export function answerVote(core: RaftCore, message: Message, body: Vote, nowMs: number): void {
   const { vote } = core;
   const free = vote === undefined ? core.leaderId === undefined : sameReplica(vote, message.from);
   const granted = free && core.log.isCoveredBy({ index: body.lastIndex, term: body.lastTerm });
@@ -105,7 +110,7 @@ export function answerVote(core: Core, message: Message, body: Vote, nowMs: numb
 // ------------------------------------------------------------------------------------------- Counting
 
 export function onPreVoteReply(
-  core: Core,
+  core: RaftCore,
   message: Message,
   body: PreVoteReply,
   nowMs: number,
@@ -120,7 +125,7 @@ export function onPreVoteReply(
   countPreVotes(core, nowMs);
 }
 
-function countPreVotes(core: Core, nowMs: number): void {
+function countPreVotes(core: RaftCore, nowMs: number): void {
   const { role, options } = core;
   assert(role.kind === 'preCandidate', 'a pre-candidate counts pre-votes', { role: role.kind });
   const { voters } = core.configuration;
@@ -139,7 +144,7 @@ function countPreVotes(core: Core, nowMs: number): void {
 }
 
 /** Becomes a follower again, after so many voters have refused the pre-vote that no majority is possible. */
-function giveUpPreVote(core: Core, nowMs: number): void {
+function giveUpPreVote(core: RaftCore, nowMs: number): void {
   core.becomeFollower(core.term, undefined, nowMs);
   if (core.leaderContact?.gone === true) {
     // Retry after a short wait: the other voters will soon notice too that the leader is gone.
@@ -149,12 +154,17 @@ function giveUpPreVote(core: Core, nowMs: number): void {
   }
 }
 
-export function onVoteReply(core: Core, message: Message, body: VoteReply, nowMs: number): void {
+export function onVoteReply(
+  core: RaftCore,
+  message: Message,
+  body: VoteReply,
+  nowMs: number,
+): void {
   if (core.role.kind !== 'candidate' || !isVoter(core.configuration, message.from)) return;
   countVote(core, message.from.id, body.granted, nowMs);
 }
 
-function countVote(core: Core, from: BrokerId, granted: boolean, nowMs: number): void {
+function countVote(core: RaftCore, from: BrokerId, granted: boolean, nowMs: number): void {
   const { role } = core;
   assert(role.kind === 'candidate', 'a candidate counts votes', { role: role.kind });
   role.ballots.set(from, { granted, atMs: nowMs });
@@ -169,7 +179,7 @@ function countVote(core: Core, from: BrokerId, granted: boolean, nowMs: number):
 }
 
 /** The wait before the next election. It doubles with each failure, so that elections succeed on slow networks. */
-function growingWaitMs(core: Core, range: WaitRange): number {
+function growingWaitMs(core: RaftCore, range: WaitRange): number {
   const factor = 2 ** Math.min(Math.max(core.electionAttempts - 1, 0), 10);
   const wait = drawWaitMs(range, core.random) * factor;
   return wait < core.options.election.maxMs ? wait : drawWaitMs(core.options.election, core.random);
@@ -182,7 +192,7 @@ function growingWaitMs(core: Core, range: WaitRange): number {
  * leader, this replica starts an election after a short random wait, and no longer refuses to vote
  * for other candidates.
  */
-export function leaderIsGone(core: Core, id: BrokerId, nowMs: number): void {
+export function onLeaderGone(core: RaftCore, id: BrokerId, nowMs: number): void {
   const contact = core.leaderContact;
   if (contact?.id !== id || contact.gone || core.role.kind === 'leader') return;
   contact.gone = true;

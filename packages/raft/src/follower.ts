@@ -4,12 +4,12 @@
  */
 import { assert } from '@relevo/base/assert';
 import { logIndex, type LogIndex } from '@relevo/base/ids';
-import type { Core } from './core.ts';
+import type { RaftCore } from './core.ts';
 import type { Append, Entry, Heartbeat, InstallSnapshot, Message } from './messages.ts';
 import type { ReplicaKey } from './replica-key.ts';
 
 /** Follows the leader of the current term that sent us a message. */
-export function followLeader(core: Core, leader: ReplicaKey, nowMs: number): void {
+export function followLeader(core: RaftCore, leader: ReplicaKey, nowMs: number): void {
   assert(core.role.kind !== 'leader', 'one leader per term', { term: core.term, other: leader.id });
   const known = core.leaderContact;
   assert(known === undefined || known.id === leader.id, 'one leader per term', {
@@ -20,14 +20,14 @@ export function followLeader(core: Core, leader: ReplicaKey, nowMs: number): voi
   core.leaderContact = { id: leader.id, atMs: nowMs, gone: false };
   core.electionAttempts = 0;
   if (core.leaderId === leader.id) {
-    core.waitForLeader(nowMs);
+    core.restartElectionTimer(nowMs);
   } else {
     core.becomeFollower(core.term, leader.id, nowMs);
     core.resetElectionTimeout(nowMs);
   }
 }
 
-export function onAppend(core: Core, message: Message, body: Append): void {
+export function onAppend(core: RaftCore, message: Message, body: Append): void {
   const { log, commit } = core;
   if (body.prevIndex < commit) {
     // The append starts within our committed entries, which always match the leader's. Acknowledge
@@ -36,7 +36,7 @@ export function onAppend(core: Core, message: Message, body: Append): void {
     return;
   }
   if (log.termAt(body.prevIndex) !== body.prevTerm) {
-    const hint = log.mayAgreeAt(body.prevIndex, body.prevTerm);
+    const hint = log.findConflictByTerm(body.prevIndex, body.prevTerm);
     core.sendAfterPersist(message.from, {
       kind: 'appendReply',
       accepted: false,
@@ -56,7 +56,7 @@ export function onAppend(core: Core, message: Message, body: Append): void {
  * Appends new entries. A conflicting entry is removed with everything after it; matching entries
  * stay.
  */
-function adoptEntries(core: Core, entries: readonly Entry[]): void {
+function adoptEntries(core: RaftCore, entries: readonly Entry[]): void {
   const { log, configurations } = core;
   for (const entry of entries) {
     const present = log.termAt(entry.index);
@@ -74,15 +74,15 @@ function adoptEntries(core: Core, entries: readonly Entry[]): void {
   }
 }
 
-const accept = (core: Core, leader: ReplicaKey, matchIndex: LogIndex): void =>
+const accept = (core: RaftCore, leader: ReplicaKey, matchIndex: LogIndex): void =>
   core.sendAfterPersist(leader, { kind: 'appendReply', accepted: true, matchIndex });
 
-export function onHeartbeat(core: Core, message: Message, body: Heartbeat): void {
+export function onHeartbeat(core: RaftCore, message: Message, body: Heartbeat): void {
   core.commitTo(body.commit);
   core.send(message.from, { kind: 'heartbeatReply', round: body.round });
 }
 
-export function onSnapshot(core: Core, message: Message, body: InstallSnapshot): void {
+export function onSnapshot(core: RaftCore, message: Message, body: InstallSnapshot): void {
   const { snapshot } = body;
   const { log } = core;
   if (snapshot.index <= core.commit) {

@@ -1,11 +1,11 @@
 /** Leader functions that both replication and membership changes use. */
 import { logIndex, type LogIndex } from '@relevo/base/ids';
-import type { Core, LeaderRole } from './core.ts';
+import type { RaftCore, LeaderRole } from './core.ts';
 import type { Entry, EntryKind } from './messages.ts';
 import { Progress } from './progress.ts';
 
 /** Updates the list of peers after a configuration change. */
-export function trackMembers(core: Core, role: LeaderRole, nowMs: number): void {
+export function trackMembers(core: RaftCore, role: LeaderRole, nowMs: number): void {
   const { voters, learners } = core.configuration;
   const members = [...voters, ...learners].filter((member) => member.id !== core.self.id);
   for (const id of [...role.peers.keys()]) {
@@ -23,8 +23,8 @@ export function trackMembers(core: Core, role: LeaderRole, nowMs: number): void 
 }
 
 /** Appends an entry to the leader's own log; it is sent with the next Ready. */
-export function appendOwn(
-  core: Core,
+export function appendAsLeader(
+  core: RaftCore,
   role: LeaderRole,
   kind: EntryKind,
   data: Uint8Array,
@@ -41,5 +41,5 @@ export function appendOwn(
  * True once an entry of our own term is committed. Before that, we may not know all committed
  * entries.
  */
-export const leadsForSure = (core: Core, role: LeaderRole): boolean =>
+export const hasCommittedInTerm = (core: RaftCore, role: LeaderRole): boolean =>
   core.commit >= role.startIndex;

@@ -4,19 +4,19 @@
  */
 import { assert, defined } from '@relevo/base/assert';
 import { logIndex, type BrokerId, type LogIndex } from '@relevo/base/ids';
-import { isReplica, reachedByMajority } from './configuration.ts';
-import type { Core, LeaderRole } from './core.ts';
-import { appendOwn, leadsForSure, trackMembers } from './leader-state.ts';
-import { noteMembershipCommit, pinDirectories } from './membership.ts';
+import { matchesReplica, reachedByMajority } from './configuration.ts';
+import type { RaftCore, LeaderRole } from './core.ts';
+import { appendAsLeader, hasCommittedInTerm, trackMembers } from './leader-state.ts';
+import { noteMembershipCommit, pinDirectoryIds } from './membership.ts';
 import type { AppendReply, HeartbeatReply, Message } from './messages.ts';
 import type { ReplicaKey } from './replica-key.ts';
 import type { Progress } from './progress.ts';
 import { ReadRequests } from './read-requests.ts';
-import { handOver, leave } from './transfer.ts';
+import { sendTimeoutNowIfCaughtUp, stepDownAfterRemoval } from './transfer.ts';
 
 const NO_DATA = new Uint8Array(0);
 
-export function becomeLeader(core: Core, nowMs: number): void {
+export function becomeLeader(core: RaftCore, nowMs: number): void {
   assert(core.role.kind === 'candidate', 'only a candidate is elected', { role: core.role.kind });
   assert(core.durable.term === core.term, 'the term of a leader is durable', { term: core.term });
   const role: LeaderRole = {
@@ -33,15 +33,19 @@ export function becomeLeader(core: Core, nowMs: number): void {
   core.leaderContact = undefined;
   core.electionAttempts = 0;
   trackMembers(core, role, nowMs);
-  appendOwn(core, role, 'leaderStart', NO_DATA);
+  appendAsLeader(core, role, 'leaderStart', NO_DATA);
 }
 
 // --------------------------------------------------------------------------------------------- Answers
 
 /** The replication progress of a message's sender. Undefined unless its node and directory ids match a member. */
-export function progressOf(core: Core, role: LeaderRole, from: ReplicaKey): Progress | undefined {
+export function progressOf(
+  core: RaftCore,
+  role: LeaderRole,
+  from: ReplicaKey,
+): Progress | undefined {
   const member = core.replicaOf(from.id);
-  if (member === undefined || !isReplica(member, from)) return undefined;
+  if (member === undefined || !matchesReplica(member, from)) return undefined;
   return role.peers.get(from.id);
 }
 
@@ -52,7 +56,7 @@ function contact(progress: Progress, from: ReplicaKey, nowMs: number): void {
 }
 
 export function onAppendReply(
-  core: Core,
+  core: RaftCore,
   role: LeaderRole,
   message: Message,
   body: AppendReply,
@@ -62,7 +66,7 @@ export function onAppendReply(
   if (progress === undefined) return;
   contact(progress, message.from, nowMs);
   if (!body.accepted) {
-    const agree = core.log.mayAgreeAt(body.hintIndex, body.hintTerm);
+    const agree = core.log.findConflictByTerm(body.hintIndex, body.hintTerm);
     const agreeIndex = body.hintTerm > 0 ? agree.index : body.hintIndex;
     progress.rejected(body.rejectedIndex, agreeIndex);
     return;
@@ -76,7 +80,7 @@ export function onAppendReply(
 }
 
 export function onHeartbeatReply(
-  core: Core,
+  core: RaftCore,
   role: LeaderRole,
   message: Message,
   body: HeartbeatReply,
@@ -97,7 +101,7 @@ export function onHeartbeatReply(
  * here. An older entry is never committed by counting, only through an entry of our
  * own term (Raft paper, figure 8).
  */
-export function advanceCommit(core: Core, role: LeaderRole): void {
+export function advanceCommit(core: RaftCore, role: LeaderRole): void {
   const { log, configuration } = core;
   const reached = reachedByMajority(configuration, (id) =>
     id === core.self.id ? log.persistedIndex : matchOf(role, id),
@@ -125,14 +129,14 @@ const matchOf = (role: LeaderRole, id: BrokerId): LogIndex =>
 // ------------------------------------------------------------------------------------------------ Reads
 
 /** Releases the linearizable reads for which a majority has since confirmed, by heartbeat, that we still lead. */
-function confirmReads(core: Core, role: LeaderRole): void {
+function confirmReads(core: RaftCore, role: LeaderRole): void {
   if (role.reads.size === 0) return;
   const acked = reachedByMajority(core.configuration, (id) =>
     id === core.self.id ? role.reads.round : (role.peers.get(id)?.roundAcked ?? 0),
   );
   const states = role.reads.confirmed(acked);
   if (states.length === 0) return;
-  assert(leadsForSure(core, role), 'reads wait for the first commit of the term', {
+  assert(hasCommittedInTerm(core, role), 'reads wait for the first commit of the term', {
     commit: core.commit,
     startIndex: role.startIndex,
   });
@@ -142,8 +146,8 @@ function confirmReads(core: Core, role: LeaderRole): void {
 // --------------------------------------------------------------------------------------------- Sending
 
 /** Sends heartbeats to all peers. Their replies also confirm our leadership for any waiting linearizable reads. */
-function sendHeartbeats(core: Core, role: LeaderRole, nowMs: number): void {
-  const startsRound = role.reads.hasWaiting && leadsForSure(core, role);
+function sendHeartbeats(core: RaftCore, role: LeaderRole, nowMs: number): void {
+  const startsRound = role.reads.hasWaiting && hasCommittedInTerm(core, role);
   if (startsRound) role.reads.startRound(core.commit);
   role.heartbeatDueMs = nowMs + core.options.heartbeatMs;
   for (const [id, progress] of role.peers) {
@@ -157,27 +161,29 @@ function sendHeartbeats(core: Core, role: LeaderRole, nowMs: number): void {
 }
 
 /** Queues the leader's pending messages, such as new entries for followers and heartbeats that confirm reads. */
-export function sendPending(core: Core, role: LeaderRole, nowMs: number): void {
-  pinDirectories(core, role, nowMs);
-  if (role.reads.hasUrgent && leadsForSure(core, role)) sendHeartbeats(core, role, nowMs);
+export function sendPending(core: RaftCore, role: LeaderRole, nowMs: number): void {
+  pinDirectoryIds(core, role, nowMs);
+  if (role.reads.hasUrgent && hasCommittedInTerm(core, role)) sendHeartbeats(core, role, nowMs);
   for (const [id, progress] of role.peers) replicateTo(core, keyOf(core, id), progress, nowMs);
-  handOver(core, role);
-  if (role.leaving) leave(core, role, nowMs);
+  sendTimeoutNowIfCaughtUp(core, role);
+  if (role.leaving) stepDownAfterRemoval(core, role, nowMs);
 }
 
-function appendIsDue(core: Core, progress: Progress): boolean {
+function appendIsDue(core: RaftCore, progress: Progress): boolean {
   if (progress.paused) return false;
   if (progress.state === 'probe')
     return progress.nextIndex > core.log.base.index || canTakeSnapshot(progress);
   return (
-    progress.nextIndex <= core.log.lastIndex || progress.commitSent < core.commit || progress.nudged
+    progress.nextIndex <= core.log.lastIndex ||
+    progress.commitSent < core.commit ||
+    progress.mustSendAppend
   );
 }
 
 /** Snapshots are large, so only followers that answer get one. */
 const canTakeSnapshot = (progress: Progress): boolean => progress.responsive;
 
-function replicateTo(core: Core, to: ReplicaKey, progress: Progress, nowMs: number): void {
+function replicateTo(core: RaftCore, to: ReplicaKey, progress: Progress, nowMs: number): void {
   while (appendIsDue(core, progress)) {
     if (progress.nextIndex <= core.log.base.index) {
       sendSnapshot(core, to, progress, nowMs);
@@ -187,7 +193,7 @@ function replicateTo(core: Core, to: ReplicaKey, progress: Progress, nowMs: numb
   }
 }
 
-function sendAppend(core: Core, to: ReplicaKey, progress: Progress): void {
+function sendAppend(core: RaftCore, to: ReplicaKey, progress: Progress): void {
   const { log } = core;
   const prevIndex = logIndex(progress.nextIndex - 1);
   const entries = log.slice(progress.nextIndex, log.lastIndex, core.options.appendBytesMax);
@@ -203,7 +209,7 @@ function sendAppend(core: Core, to: ReplicaKey, progress: Progress): void {
   progress.sent(logIndex(prevIndex + entries.length), bytes);
 }
 
-function sendSnapshot(core: Core, to: ReplicaKey, progress: Progress, nowMs: number): void {
+function sendSnapshot(core: RaftCore, to: ReplicaKey, progress: Progress, nowMs: number): void {
   const snapshot = defined(core.snapshot, 'the snapshot below which the log is compacted');
   assert(snapshot.index >= core.log.base.index, 'the log follows the snapshot without a gap', {
     snapshot: snapshot.index,
@@ -213,21 +219,21 @@ function sendSnapshot(core: Core, to: ReplicaKey, progress: Progress, nowMs: num
   progress.becomeSnapshot(snapshot.index, nowMs);
 }
 
-const keyOf = (core: Core, id: BrokerId): ReplicaKey =>
+const keyOf = (core: RaftCore, id: BrokerId): ReplicaKey =>
   defined(core.replicaOf(id), `the member ${id}`);
 
 // ------------------------------------------------------------------------------------------------ Time
 
 /** When a majority was last heard from. */
-const quorumContactMs = (core: Core, role: LeaderRole): number =>
+const quorumContactMs = (core: RaftCore, role: LeaderRole): number =>
   reachedByMajority(core.configuration, (id) =>
     id === core.self.id ? Infinity : (role.peers.get(id)?.lastContactMs ?? -Infinity),
   );
 
-const stepDownMs = (core: Core, role: LeaderRole): number =>
+const stepDownMs = (core: RaftCore, role: LeaderRole): number =>
   quorumContactMs(core, role) + core.options.checkQuorumMs * core.timeoutFactor;
 
-export function leaderDeadlineMs(core: Core, role: LeaderRole): number {
+export function leaderDeadlineMs(core: RaftCore, role: LeaderRole): number {
   let due = Math.min(
     role.heartbeatDueMs,
     stepDownMs(core, role),
@@ -239,7 +245,7 @@ export function leaderDeadlineMs(core: Core, role: LeaderRole): number {
   return due;
 }
 
-export function tickLeader(core: Core, role: LeaderRole, nowMs: number): void {
+export function tickLeader(core: RaftCore, role: LeaderRole, nowMs: number): void {
   if (nowMs >= stepDownMs(core, role)) {
     // Step down: without contact to a majority, another leader may have been elected.
     core.becomeFollower(core.term, undefined, nowMs);

@@ -14,9 +14,9 @@ import {
   type Member,
   type MembershipChange,
 } from './configuration.ts';
-import type { Core, LeaderRole } from './core.ts';
-import { appendOwn, leadsForSure, trackMembers } from './leader-state.ts';
-import { UNPINNED } from './replica-key.ts';
+import type { RaftCore, LeaderRole } from './core.ts';
+import { appendAsLeader, hasCommittedInTerm, trackMembers } from './leader-state.ts';
+import { UNKNOWN_DIRECTORY_ID } from './replica-key.ts';
 
 /** A member is reachable if it answered within this many heartbeat intervals. */
 const HEARTBEATS_HEARD = 3;
@@ -31,7 +31,7 @@ export type MembershipResult =
     };
 
 export function changeMembership(
-  core: Core,
+  core: RaftCore,
   role: LeaderRole,
   change: MembershipChange,
   nowMs: number,
@@ -40,7 +40,7 @@ export function changeMembership(
     const problem = `another change, in entry ${core.configurations.currentIndex}, is not committed yet`;
     return { ok: false, reason: 'changePending', problem };
   }
-  if (!leadsForSure(core, role)) {
+  if (!hasCommittedInTerm(core, role)) {
     const problem = `the leader has not committed an entry of term ${core.term} yet; try again`;
     return { ok: false, reason: 'notReady', problem };
   }
@@ -60,7 +60,7 @@ export function changeMembership(
 
 /** Checks that the quorum could make progress right after the change. */
 function problemWith(
-  core: Core,
+  core: RaftCore,
   role: LeaderRole,
   change: MembershipChange,
   after: Configuration,
@@ -82,7 +82,7 @@ function problemWith(
   );
 }
 
-function isHeard(core: Core, role: LeaderRole, voter: Member, nowMs: number): boolean {
+function isHeard(core: RaftCore, role: LeaderRole, voter: Member, nowMs: number): boolean {
   if (voter.id === core.self.id) return true;
   const progress = role.peers.get(voter.id);
   if (progress?.responsive !== true) return false;
@@ -90,13 +90,13 @@ function isHeard(core: Core, role: LeaderRole, voter: Member, nowMs: number): bo
 }
 
 function appendConfiguration(
-  core: Core,
+  core: RaftCore,
   role: LeaderRole,
   configuration: Configuration,
   nowMs: number,
 ): LogIndex {
   assert(!core.changePending, 'only one membership change is pending', { commit: core.commit });
-  const index = appendOwn(core, role, 'configuration', encodeConfiguration(configuration));
+  const index = appendAsLeader(core, role, 'configuration', encodeConfiguration(configuration));
   trackMembers(core, role, nowMs);
   return index;
 }
@@ -105,10 +105,10 @@ function appendConfiguration(
  * The initial members may be configured without the ids of their data directories. Once the leader
  * has learned such ids, this appends a configuration entry that includes them.
  */
-export function pinDirectories(core: Core, role: LeaderRole, nowMs: number): void {
+export function pinDirectoryIds(core: RaftCore, role: LeaderRole, nowMs: number): void {
   const { voters, learners } = core.configuration;
   if (voters.every(isPinned) && learners.every(isPinned)) return;
-  if (core.changePending || role.transfer !== undefined || !leadsForSure(core, role)) return;
+  if (core.changePending || role.transfer !== undefined || !hasCommittedInTerm(core, role)) return;
   const members = [...voters, ...learners]
     .filter((member) => !isPinned(member))
     .map((member) => ({ ...member, directoryId: directoryOf(core, role, member) }))
@@ -119,14 +119,16 @@ export function pinDirectories(core: Core, role: LeaderRole, nowMs: number): voi
   appendConfiguration(core, role, result.configuration, nowMs);
 }
 
-const isPinned = (member: Member): boolean => member.directoryId !== UNPINNED;
+const isPinned = (member: Member): boolean => member.directoryId !== UNKNOWN_DIRECTORY_ID;
 
-const directoryOf = (core: Core, role: LeaderRole, { id }: Member): Member['directoryId'] =>
-  id === core.self.id ? core.self.directoryId : (role.peers.get(id)?.directoryId ?? UNPINNED);
+const directoryOf = (core: RaftCore, role: LeaderRole, { id }: Member): Member['directoryId'] =>
+  id === core.self.id
+    ? core.self.directoryId
+    : (role.peers.get(id)?.directoryId ?? UNKNOWN_DIRECTORY_ID);
 
 /**
  * After a commit: if the committed configuration does not have us as a voter, prepare to step down.
  */
-export function noteMembershipCommit(core: Core, role: LeaderRole): void {
+export function noteMembershipCommit(core: RaftCore, role: LeaderRole): void {
   if (!core.changePending && !isVoter(core.configuration, core.self)) role.leaving = true;
 }

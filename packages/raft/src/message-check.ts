@@ -9,10 +9,10 @@
 import { messageOf } from '@relevo/base/errors';
 import type { Term } from '@relevo/base/ids';
 import { decodeConfiguration, type Configuration } from './configuration.ts';
-import type { Core } from './core.ts';
+import type { RaftCore } from './core.ts';
 import { ENTRY_BYTES_LIMIT, INDEX_MAX, MEMBERS_MAX, TERM_MAX } from './limits.ts';
 import type { Append, Entry, Message, Snapshot } from './messages.ts';
-import { UNPINNED } from './replica-key.ts';
+import { UNKNOWN_DIRECTORY_ID } from './replica-key.ts';
 
 const ADDRESS = /^(\[[0-9a-fA-F:]+\]|[A-Za-z0-9._-]{1,255}):\d{1,5}$/;
 
@@ -24,7 +24,7 @@ export function validateMessage(message: Message): string | undefined {
   const { from, to, term, body } = message;
   if (from.id < 0 || to.id < 0)
     return `invalid node id: it is from node ${from.id} to node ${to.id}`;
-  if (from.directoryId === UNPINNED) return 'its sender has no directory id';
+  if (from.directoryId === UNKNOWN_DIRECTORY_ID) return 'its sender has no directory id';
   const problem = validateTerm(term);
   if (problem !== undefined) return problem;
   switch (body.kind) {
@@ -125,9 +125,13 @@ function validateSnapshot(snapshot: Snapshot, term: Term): string | undefined {
  * How a valid message contradicts this replica's state; undefined if it does not. Changes nothing.
  * Correct replicas never send such messages.
  */
-export function contradictionOf(core: Core, { from, to, term, body }: Message): string | undefined {
+export function contradictionOf(
+  core: RaftCore,
+  { from, to, term, body }: Message,
+): string | undefined {
   // The message names a data directory that this node no longer has, so it will be ignored anyway.
-  if (to.directoryId !== UNPINNED && to.directoryId !== core.self.directoryId) return undefined;
+  if (to.directoryId !== UNKNOWN_DIRECTORY_ID && to.directoryId !== core.self.directoryId)
+    return undefined;
   if (term < core.term) return undefined;
   // A correct leader never sends a heartbeat whose commit index is beyond the follower's log.
   if (body.kind === 'heartbeat' && body.commit > core.log.lastIndex) {

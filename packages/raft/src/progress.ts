@@ -10,7 +10,7 @@
  */
 import { assert } from '@relevo/base/assert';
 import { logIndex, type LogIndex } from '@relevo/base/ids';
-import { UNPINNED, type DirectoryId } from './replica-key.ts';
+import { UNKNOWN_DIRECTORY_ID, type DirectoryId } from './replica-key.ts';
 
 export interface InflightLimits {
   readonly appendsMax: number;
@@ -41,13 +41,13 @@ export class Progress {
   /** True if the follower has answered this leader, and its process is not known to be gone. */
   responsive = false;
   /** The id of the follower's data directory, from its last reply. The id changes if the disk is wiped. */
-  directoryId: DirectoryId = UNPINNED;
+  directoryId: DirectoryId = UNKNOWN_DIRECTORY_ID;
   /** The newest commit index that was sent to the follower in an append. */
   commitSent: LogIndex = logIndex(0);
   /** The highest heartbeat `round` that the follower has echoed. It confirms leadership for linearizable reads. */
   roundAcked = 0;
   /** Send an append even if there is nothing new, because one may have been lost. */
-  nudged = false;
+  mustSendAppend = false;
 
   constructor(nextIndex: LogIndex, nowMs: number, limits: InflightLimits) {
     this.#nextIndex = nextIndex;
@@ -91,7 +91,7 @@ export class Progress {
   /** An append was sent that ends at `lastIndex` (`nextIndex - 1` if it has no entries). */
   sent(lastIndex: LogIndex, bytes: number): void {
     assert(!this.paused, 'nothing is sent to a paused follower', { state: this.#state });
-    this.nudged = false;
+    this.mustSendAppend = false;
     if (this.#state === 'probe') {
       this.#probeSent = true;
       return;
@@ -184,7 +184,7 @@ export class Progress {
     if (this.#state === 'probe') this.#probeSent = false;
     if (this.#matchIndex >= lastIndex) return;
     if (this.#state === 'replicate' && this.paused) this.#free();
-    this.nudged = true;
+    this.mustSendAppend = true;
   }
 
   #becomeReplicate(): void {

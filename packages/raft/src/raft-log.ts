@@ -56,7 +56,7 @@ export class RaftLog {
   }
 
   /** True if the next Ready will have something to write. */
-  get hasUnoffered(): boolean {
+  get hasUnwrittenChanges(): boolean {
     return this.#offeredIndex < this.lastIndex || this.#truncateFrom !== undefined;
   }
 
@@ -130,15 +130,15 @@ export class RaftLog {
    * its earlier entries has a higher term. Returns our last entry up to `index` with at most that
    * term.
    */
-  mayAgreeAt(index: LogIndex, term: Term): EntryId {
+  findConflictByTerm(index: LogIndex, term: Term): EntryId {
     let at = Math.min(index, this.lastIndex);
     while (at > this.#base.index && defined(this.termAt(logIndex(at)), 'a term held') > term) at--;
     const found = logIndex(at);
     return { index: found, term: this.termAt(found) ?? toTerm(0) };
   }
 
-  /** Returns the log changes since the last call, to be written to disk. Call `writeDone` once they are synced. */
-  takeUnoffered(): { truncateFrom: LogIndex | undefined; entries: readonly Entry[] } {
+  /** Returns the log changes since the last call, to be written to disk. Call `onWriteDone` once they are synced. */
+  takeChangesToWrite(): { truncateFrom: LogIndex | undefined; entries: readonly Entry[] } {
     const truncateFrom = this.#truncateFrom;
     const entries = this.#entries.slice(this.#offeredIndex - this.#base.index);
     this.#truncateFrom = undefined;
@@ -148,7 +148,7 @@ export class RaftLog {
   }
 
   /** Call it when the oldest pending disk write has been synced. Advances `persistedIndex`. */
-  writeDone(): void {
+  onWriteDone(): void {
     const { lastIndex } = defined(this.#writes.shift(), 'a write under way');
     assert(lastIndex <= this.#offeredIndex, 'only what was offered is durable', { lastIndex });
     if (lastIndex > this.#persistedIndex) this.#persistedIndex = logIndex(lastIndex);

@@ -13,15 +13,15 @@ import { assert, defined, unreachable } from '@relevo/base/assert';
 import { logIndex, type BrokerId, type LogIndex, type Term } from '@relevo/base/ids';
 import type { Random } from '@relevo/base/ports';
 import type { Configuration, MembershipChange } from './configuration.ts';
-import { Core, sameReplica, type LeaderRole, type Recovered } from './core.ts';
+import { RaftCore, sameReplica, type LeaderRole, type RecoveredState } from './core.ts';
 import * as election from './election.ts';
 import * as follower from './follower.ts';
 import * as leader from './leader.ts';
-import { appendOwn, leadsForSure } from './leader-state.ts';
+import { appendAsLeader, hasCommittedInTerm } from './leader-state.ts';
 import { changeMembership, type MembershipResult } from './membership.ts';
 import { contradictionOf, validateMessage } from './message-check.ts';
 import type { Entry, Message, Snapshot, SnapshotMetadata } from './messages.ts';
-import { UNPINNED, type ReplicaKey } from './replica-key.ts';
+import { UNKNOWN_DIRECTORY_ID, type ReplicaKey } from './replica-key.ts';
 import { checkOptions, DEFAULT_RAFT_OPTIONS, type RaftOptions } from './options.ts';
 import type { ProgressState } from './progress.ts';
 import type { HardState, Ready, RoleName, SoftState } from './ready.ts';
@@ -89,7 +89,7 @@ export interface RaftStatus {
 
 export interface RaftNodeOptions {
   readonly self: ReplicaKey;
-  readonly recovered: Recovered;
+  readonly recovered: RecoveredState;
   /** Missing options use their defaults. */
   readonly raft?: Partial<RaftOptions>;
 }
@@ -103,7 +103,7 @@ interface PendingWrite {
 }
 
 export class RaftNode {
-  readonly #core: Core;
+  readonly #core: RaftCore;
   readonly #pendingWrites: PendingWrite[] = [];
   #lastReadyId = 0;
   #offered: { readonly term: Term; readonly vote: ReplicaKey | undefined };
@@ -114,8 +114,11 @@ export class RaftNode {
   constructor(options: RaftNodeOptions, deps: { readonly random: Random; readonly nowMs: number }) {
     const raft = { ...DEFAULT_RAFT_OPTIONS, ...options.raft };
     checkOptions(raft);
-    assert(options.self.directoryId !== UNPINNED, 'a replica knows its own directory id');
-    this.#core = new Core(options.self, options.recovered, raft, deps);
+    assert(
+      options.self.directoryId !== UNKNOWN_DIRECTORY_ID,
+      'a replica knows its own directory id',
+    );
+    this.#core = new RaftCore(options.self, options.recovered, raft, deps);
     this.#offered = this.#core.durable;
   }
 
@@ -158,7 +161,7 @@ export class RaftNode {
   step(message: Message, nowMs: number): void {
     const core = this.#core;
     core.observe(nowMs);
-    if (!this.#isForUs(message)) return;
+    if (!this.#isAddressedToUs(message)) return;
     const { body } = message;
     if (body.kind === 'preVote') return election.answerPreVote(core, message, body, nowMs);
     if (body.kind === 'preVoteReply') {
@@ -173,10 +176,10 @@ export class RaftNode {
    * Whether the message is addressed to this node and its current data directory, and not to a disk
    * that was since wiped. A message without a directory id is accepted only by quorum members.
    */
-  #isForUs({ to, from }: Message): boolean {
+  #isAddressedToUs({ to, from }: Message): boolean {
     const { self } = this.#core;
     if (to.id !== self.id || from.id === self.id) return false;
-    if (to.directoryId === UNPINNED) return this.#core.isMember(self);
+    if (to.directoryId === UNKNOWN_DIRECTORY_ID) return this.#core.isMember(self);
     return to.directoryId === self.directoryId;
   }
 
@@ -271,7 +274,7 @@ export class RaftNode {
       progress?.disconnected();
       if (refused && progress !== undefined) progress.responsive = false;
     } else if (refused) {
-      election.leaderIsGone(core, id, nowMs);
+      election.onLeaderGone(core, id, nowMs);
     }
   }
 
@@ -286,12 +289,12 @@ export class RaftNode {
    * Sets the initial members of a new cluster. Has no effect once members are known. The first
    * leader must write them to the log, by calling `changeMembership` with an empty `update`.
    */
-  found(members: Configuration, nowMs: number): void {
+  bootstrap(members: Configuration, nowMs: number): void {
     const core = this.#core;
     core.observe(nowMs);
     if (core.configurations.currentIndex > 0 || core.configuration.voters.length > 0) return;
     core.configurations.reset(logIndex(0), members);
-    core.waitAfterStart(nowMs);
+    core.scheduleFirstPreVote(nowMs);
   }
 
   // ---------------------------------------------------------------------------------------- Application
@@ -317,7 +320,7 @@ export class RaftNode {
     if (waiting > 0 && waiting + bytes > core.options.uncommittedBytesMax) {
       return { ok: false, reason: 'busy' };
     }
-    for (const one of data) appendOwn(core, role, 'data', one);
+    for (const one of data) appendAsLeader(core, role, 'data', one);
     return { ok: true, lastIndex: core.log.lastIndex, term: core.term };
   }
 
@@ -374,7 +377,7 @@ export class RaftNode {
     core.observe(nowMs);
     if (core.role.kind === 'leader') leader.sendPending(core, core.role, nowMs);
     if (!this.#hasEffects()) return undefined;
-    const { truncateFrom, entries } = core.log.takeUnoffered();
+    const { truncateFrom, entries } = core.log.takeChangesToWrite();
     const ready: Ready = {
       id: ++this.#lastReadyId,
       hardState: this.#takeHardState(),
@@ -404,7 +407,7 @@ export class RaftNode {
       core.messagesAfterPersist.length > 0 ||
       core.readStates.length > 0 ||
       core.droppedReads.length > 0 ||
-      core.log.hasUnoffered ||
+      core.log.hasUnwrittenChanges ||
       this.#hardStateChanged() ||
       core.installing !== this.#offeredSnapshot ||
       core.appliedIndex < this.#appliableIndex() ||
@@ -485,14 +488,14 @@ export class RaftNode {
     });
     const { term, vote, snapshot } = done;
     core.durable = { term, vote };
-    core.log.writeDone();
+    core.log.onWriteDone();
     if (snapshot !== undefined && snapshot === core.installing) {
       core.installing = undefined;
       this.#offeredSnapshot = undefined;
       core.appliedIndex = snapshot.index;
     }
     if (core.role.kind === 'leader') leader.advanceCommit(core, core.role);
-    else election.ownVoteIsDurable(core, nowMs);
+    else election.onOwnVoteDurable(core, nowMs);
   }
 
   // -------------------------------------------------------------------------------------------- Snapshots
@@ -545,7 +548,7 @@ export class RaftNode {
       configuration: core.configuration,
       configurationIndex: core.configurations.currentIndex,
       changePending: core.changePending,
-      leadsForSure: role !== undefined && leadsForSure(core, role),
+      leadsForSure: role !== undefined && hasCommittedInTerm(core, role),
       transferTo: role?.transfer?.to,
       peers: role === undefined ? [] : peersOf(core, role),
     };
@@ -571,7 +574,7 @@ export class RaftNode {
   }
 }
 
-function peersOf(core: Core, role: LeaderRole): PeerStatus[] {
+function peersOf(core: RaftCore, role: LeaderRole): PeerStatus[] {
   const { voters, learners } = core.configuration;
   return [...voters, ...learners]
     .toSorted((a, b) => a.id - b.id)

@@ -4,7 +4,7 @@
  */
 import type { BrokerId } from '@relevo/base/ids';
 import { isVoter } from './configuration.ts';
-import type { Core, LeaderRole } from './core.ts';
+import type { RaftCore, LeaderRole } from './core.ts';
 import type { ReplicaKey } from './replica-key.ts';
 
 /** `problem` is a text for users. */
@@ -14,7 +14,7 @@ export type TransferResult =
 
 /** Starts handing leadership to `to`, by default the most up-to-date voter. Replaces any transfer to another node. */
 export function startTransfer(
-  core: Core,
+  core: RaftCore,
   role: LeaderRole,
   to: BrokerId | undefined,
   nowMs: number,
@@ -42,7 +42,7 @@ export function startTransfer(
 }
 
 /** Tells the target to start an election once it has all entries. */
-export function handOver(core: Core, role: LeaderRole): void {
+export function sendTimeoutNowIfCaughtUp(core: RaftCore, role: LeaderRole): void {
   const { transfer } = role;
   if (transfer === undefined) return;
   const target = core.replicaOf(transfer.to);
@@ -55,13 +55,13 @@ export function handOver(core: Core, role: LeaderRole): void {
 }
 
 /** We are no longer a voter, and that is committed: let another voter lead. */
-export function leave(core: Core, role: LeaderRole, nowMs: number): void {
+export function stepDownAfterRemoval(core: RaftCore, role: LeaderRole, nowMs: number): void {
   const successor = bestSuccessor(core, role);
   if (successor !== undefined) core.send(successor, { kind: 'timeoutNow' });
   core.becomeFollower(core.term, undefined, nowMs);
 }
 
-function bestSuccessor(core: Core, role: LeaderRole): ReplicaKey | undefined {
+function bestSuccessor(core: RaftCore, role: LeaderRole): ReplicaKey | undefined {
   let best: ReplicaKey | undefined;
   let bestMatch = -1;
   for (const voter of core.otherVoters()) {

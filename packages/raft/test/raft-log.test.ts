@@ -23,13 +23,13 @@ describe('durability', () => {
     for (const ofTerm of [1, 2, 1]) {
       if (log.lastIndex === 3) log.truncateFrom(logIndex(3));
       log.append(entry(3, ofTerm));
-      log.takeUnoffered();
+      log.takeChangesToWrite();
     }
-    log.writeDone();
+    log.onWriteDone();
     expect(log.persistedIndex).toBe(2);
-    log.writeDone();
+    log.onWriteDone();
     expect(log.persistedIndex).toBe(2);
-    log.writeDone();
+    log.onWriteDone();
     expect(log.persistedIndex).toBe(3);
   });
 
@@ -38,8 +38,8 @@ describe('durability', () => {
     log.truncateFrom(logIndex(2));
     expect(log.persistedIndex).toBe(1);
     log.append(entry(2, 2));
-    expect(log.takeUnoffered()).toEqual({ truncateFrom: 2, entries: [entry(2, 2)] });
-    log.writeDone();
+    expect(log.takeChangesToWrite()).toEqual({ truncateFrom: 2, entries: [entry(2, 2)] });
+    log.onWriteDone();
     expect(log.persistedIndex).toBe(2);
   });
 
@@ -47,19 +47,19 @@ describe('durability', () => {
     const log = logOf(1);
     log.append(entry(2, 1));
     log.truncateFrom(logIndex(2));
-    expect(log.hasUnoffered).toBe(false);
+    expect(log.hasUnwrittenChanges).toBe(false);
   });
 
   test('earlier writes do not count after a snapshot', () => {
     const log = logOf(1);
     log.append(entry(2, 1));
-    log.takeUnoffered();
+    log.takeChangesToWrite();
     log.restore({ index: logIndex(9), term: term(3) });
     log.append(entry(10, 3));
-    log.takeUnoffered();
-    log.writeDone();
+    log.takeChangesToWrite();
+    log.onWriteDone();
     expect(log.persistedIndex).toBe(9);
-    log.writeDone();
+    log.onWriteDone();
     expect(log.persistedIndex).toBe(10);
   });
 });
@@ -73,13 +73,16 @@ describe('where two logs can match', () => {
     { terms: [], index: 5, ofTerm: 5, at: 0, atTerm: 0 },
   ])('$terms asked at $index@$ofTerm: $at@$atTerm', ({ terms, index, ofTerm, at, atTerm }) => {
     const log = logOf(...terms);
-    expect(log.mayAgreeAt(logIndex(index), term(ofTerm))).toEqual({ index: at, term: atTerm });
+    expect(log.findConflictByTerm(logIndex(index), term(ofTerm))).toEqual({
+      index: at,
+      term: atTerm,
+    });
   });
 
   test('terms below the compaction are unknown', () => {
     const log = logOf(1, 1, 1, 2);
     log.compactTo(logIndex(3));
-    expect(log.mayAgreeAt(logIndex(2), term(1))).toEqual({ index: 2, term: 0 });
+    expect(log.findConflictByTerm(logIndex(2), term(1))).toEqual({ index: 2, term: 0 });
   });
 });
 

@@ -2,7 +2,7 @@ import { brokerId, uuid, type BrokerId } from '@relevo/base/ids';
 import type { Member } from '#compiled/configuration';
 import type { RaftNode } from '#compiled/raft-node';
 import type { Ready } from '#compiled/ready';
-import { UNPINNED, type ReplicaKey } from '#compiled/replica-key';
+import { UNKNOWN_DIRECTORY_ID, type ReplicaKey } from '#compiled/replica-key';
 import { StoredState } from './stored-state.ts';
 
 /** One applied text of the test state machine. */
@@ -38,6 +38,6 @@ export const directoryOf = (id: number, generation = 1): Member['directoryId'] =
 
 export const memberOf = (id: number, pinned = true): Member => ({
   id: brokerId(id),
-  directoryId: pinned ? directoryOf(id) : UNPINNED,
+  directoryId: pinned ? directoryOf(id) : UNKNOWN_DIRECTORY_ID,
   address: `node${id}:1`,
 });

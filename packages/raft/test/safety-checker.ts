@@ -6,7 +6,7 @@
 import { bytesEqual } from '@relevo/base/bytes';
 import { majorityOf } from '#compiled/configuration';
 import type { Entry } from '#compiled/messages';
-import { UNPINNED, type ReplicaKey } from '#compiled/replica-key';
+import { UNKNOWN_DIRECTORY_ID, type ReplicaKey } from '#compiled/replica-key';
 import type { RaftStatus } from '#compiled/raft-node';
 import type { Replica } from './replica.ts';
 
@@ -153,7 +153,7 @@ export class SafetyChecker {
     const holders = voters.filter(({ id, directoryId }) => {
       const replica = this.#cluster.replicas.get(id);
       // A wiped disk may have had it.
-      const lost = directoryId !== UNPINNED && directoryId !== replica?.key.directoryId;
+      const lost = directoryId !== UNKNOWN_DIRECTORY_ID && directoryId !== replica?.key.directoryId;
       return lost || replica?.stored.has(status.commitIndex, last?.term ?? status.lastTerm);
     });
     this.#holds(

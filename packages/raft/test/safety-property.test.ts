@@ -7,7 +7,7 @@
 import type { BrokerId } from '@relevo/base/ids';
 import type { Member, MembershipChange } from '#compiled/configuration';
 import type { Message } from '#compiled/messages';
-import { UNPINNED } from '#compiled/replica-key';
+import { UNKNOWN_DIRECTORY_ID } from '#compiled/replica-key';
 import { describe, expect, test } from 'vitest';
 import { HAS_FIXED_SEEDS, historySeeds } from '../../../test/lib/history-seeds.ts';
 import { RaftCluster, type Weather } from './raft-cluster.ts';
@@ -204,7 +204,10 @@ class History {
   }
 
   #isWhole({ id, directoryId }: Member): boolean {
-    return directoryId === UNPINNED || this.cluster.replica(id).key.directoryId === directoryId;
+    return (
+      directoryId === UNKNOWN_DIRECTORY_ID ||
+      this.cluster.replica(id).key.directoryId === directoryId
+    );
   }
 
   /** A new node or a former member. */

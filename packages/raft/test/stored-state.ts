@@ -1,6 +1,6 @@
 import { logIndex, term } from '@relevo/base/ids';
 import type { Configuration } from '#compiled/configuration';
-import type { Recovered } from '#compiled/core';
+import type { RecoveredState } from '#compiled/core';
 import type { Entry, Snapshot } from '#compiled/messages';
 import type { HardState, Ready } from '#compiled/ready';
 
@@ -57,7 +57,7 @@ export class StoredState {
     return this.entries.some((entry) => entry.index === index && entry.term === term);
   }
 
-  recovered(bootstrap: Configuration): Recovered {
+  recovered(bootstrap: Configuration): RecoveredState {
     const { hardState, snapshot, entries } = this;
     return { hardState, snapshot, entries: [...entries], bootstrap };
   }

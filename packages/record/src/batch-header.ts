@@ -106,14 +106,14 @@ export const sequenceAfter = (sequence: number, by: number): number =>
  * BatchError if there are fewer than 61 bytes or a field is invalid.
  */
 export function readBatchHeader(bytes: Uint8Array, at = 0): BatchHeader {
-  const header = readSentHeader(bytes, at);
+  const header = readProducedBatchHeader(bytes, at);
   const { baseTimestamp, maxTimestamp } = header;
   if (isHeaderTimestamp(baseTimestamp) && isHeaderTimestamp(maxTimestamp)) return header;
   throw new BatchError('BAD_TIMESTAMP', `base ${baseTimestamp}, max ${maxTimestamp}`);
 }
 
 /** Like `readBatchHeader`, for a batch from a producer: its timestamps may have any value. */
-export function readSentHeader(bytes: Uint8Array, at = 0): BatchHeader {
+export function readProducedBatchHeader(bytes: Uint8Array, at = 0): BatchHeader {
   if (at < 0 || bytes.length - at < BATCH_OVERHEAD) {
     throw new BatchError(
       'TRUNCATED',

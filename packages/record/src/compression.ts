@@ -44,7 +44,7 @@ export interface CompressionCodecs {
 }
 
 /** A property of compressed data that this broker can handle, but that some clients could not read. */
-export type StreamProblem =
+export type CompressedStreamProblem =
   /** The LZ4 frame has blocks that depend on earlier ones, which Kafka's Java client cannot read. */
   | 'linkedBlocks'
   /** The compressed data has unusual framing, which Kafka accepts but not every client can read. */
@@ -52,15 +52,15 @@ export type StreamProblem =
 
 export interface DecompressOptions {
   /** If set, the decompressed bytes count against the broker's memory budget until `hold.end()` is called. */
-  readonly hold?: Hold;
-  readonly onProblem?: (problem: StreamProblem) => void;
+  readonly hold?: DecompressionReservation;
+  readonly onProblem?: (problem: CompressedStreamProblem) => void;
 }
 
 /**
  * Keeps decompressed records counted against the broker's memory budget until `end` is called. Do
  * not await another decompression meanwhile: it may be waiting for this memory.
  */
-export class Hold {
+export class DecompressionReservation {
   hasEnded = false;
   #onEnd: (() => void) | undefined;
 

@@ -19,7 +19,7 @@ export const INVALID_TOKEN =
   'this is not a receipt token, or it was changed: copy the whole token, which starts with "r1:"';
 
 /** The content of a receipt token: where a record was written, and the checksums to verify it with. */
-export interface ReceiptClaim {
+export interface ReceiptTokenContent {
   readonly topic: string;
   readonly topicId: string;
   readonly partition: number;
@@ -33,7 +33,7 @@ export interface ReceiptClaim {
 }
 
 /** A batch as the producer sent it. */
-export interface SentBatch extends Pick<ReceiptClaim, 'topic' | 'topicId' | 'partition'> {
+export interface SentBatch extends Pick<ReceiptTokenContent, 'topic' | 'topicId' | 'partition'> {
   readonly bytes: Uint8Array;
   /** The records before compression, if the batch is compressed. */
   readonly uncompressed?: Uint8Array | undefined;
@@ -47,7 +47,11 @@ interface Acknowledgement {
 }
 
 /** Builds a receipt token for each record of an acknowledged batch, with checksums of the bytes as sent. */
-export function tokensOf(sent: SentBatch, answer: Acknowledgement, crc32c: Crc32c): string[] {
+export function receiptTokensOf(
+  sent: SentBatch,
+  answer: Acknowledgement,
+  crc32c: Crc32c,
+): string[] {
   const { topic, topicId, partition } = sent;
   const { baseOffset, leaderEpoch, logAppendTimeMs } = answer;
   let { bytes } = sent;
@@ -62,7 +66,7 @@ export function tokensOf(sent: SentBatch, answer: Acknowledgement, crc32c: Crc32
   for (let offset = baseOffset; cursor.next(); offset++) {
     const recordCrc = recordCrcOf(cursor, crc32c);
     tokens.push(
-      formatToken({ topic, topicId, partition, offset, leaderEpoch, batchCrc, recordCrc }),
+      formatReceiptToken({ topic, topicId, partition, offset, leaderEpoch, batchCrc, recordCrc }),
     );
   }
   return tokens;
@@ -72,14 +76,14 @@ export function tokensOf(sent: SentBatch, answer: Acknowledgement, crc32c: Crc32
 export const recordCrcOf = (record: RecordCursor, crc32c: Crc32c): number =>
   crc32c(record.bytes.subarray(record.keyAt - varintSize(record.keyLength), record.end));
 
-export function formatToken(claim: ReceiptClaim): string {
+export function formatReceiptToken(claim: ReceiptTokenContent): string {
   const { topic, topicId, partition, offset, leaderEpoch, batchCrc, recordCrc } = claim;
   const text = `r1:${topic}:${topicId}:${partition}:${offset}:${leaderEpoch}:${hex(batchCrc)}:${hex(recordCrc)}`;
   return `${text}:${hex(shortCrc(utf8Encode(text)))}`;
 }
 
 /** Undefined if the text is not a valid token. */
-export function parseToken(token: string): ReceiptClaim | undefined {
+export function parseReceiptToken(token: string): ReceiptTokenContent | undefined {
   const [, topic, topicId, partition, offset, epoch, batchCrc, recordCrc] = TOKEN.exec(token) ?? [];
   if (topic === undefined || topicId === undefined) return undefined;
   const claim = {
@@ -91,7 +95,7 @@ export function parseToken(token: string): ReceiptClaim | undefined {
     batchCrc: Number(`0x${batchCrc}`),
     recordCrc: Number(`0x${recordCrc}`),
   };
-  return formatToken(claim) === token ? claim : undefined;
+  return formatReceiptToken(claim) === token ? claim : undefined;
 }
 
 /** Formats a CRC as eight hex digits, in two halves because V8 converts small integers much faster. */

@@ -282,11 +282,11 @@ export async function decompressRecords(
   codecs: Pick<CompressionCodecs, 'decompress'>,
   maxBytes: number,
 ): Promise<RecordView[]> {
-  return allOf(await openRecords(bytes, at, codecs, maxBytes));
+  return allOf(await openRecordCursor(bytes, at, codecs, maxBytes));
 }
 
 /** Like `decompressRecords`, but returns a cursor. */
-export async function openRecords(
+export async function openRecordCursor(
   bytes: Uint8Array,
   at: number,
   codecs: Pick<CompressionCodecs, 'decompress'>,

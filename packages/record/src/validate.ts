@@ -26,7 +26,7 @@ import {
   patchLogAppendTime,
   patchMaxTimestamp,
   readBatchHeader,
-  readSentHeader,
+  readProducedBatchHeader,
   sizeInBytesAt,
   tooSmall,
 } from './batch-header.ts';
@@ -59,7 +59,7 @@ export interface CheckedHeader extends BatchHeader {
 }
 
 /** Limits that accept any valid stored batch, whatever its size, and even if compaction has removed records. */
-export const ANY_BATCH: BatchLimits = { maxBytes: 2 ** 31 - 1, records: 'thinned' };
+export const PERMISSIVE_BATCH_LIMITS: BatchLimits = { maxBytes: 2 ** 31 - 1, records: 'thinned' };
 
 /**
  * Checks the batch at `at`, which must end at or before `end`, and returns its header. For
@@ -85,7 +85,7 @@ export function validateBatch(
     );
   }
   const isSent = limits.records === 'whole';
-  const header = isSent ? readSentHeader(bytes, at) : readBatchHeader(bytes, at);
+  const header = isSent ? readProducedBatchHeader(bytes, at) : readBatchHeader(bytes, at);
   checkHeader(header, limits);
   if (header.compression !== 'none') return header;
   const found = nothingFound();
@@ -191,7 +191,7 @@ const DELTA_MAX = 2 ** 52;
  * Checks the records of a compressed batch after decompression, as `validateBatch` does for
  * uncompressed ones. It works in steps, because a small batch can contain very many records.
  */
-export class DecompressedCheck {
+export class DecompressedRecordsCheck {
   readonly #records: Uint8Array;
   readonly #header: BatchHeader;
   readonly #limits: BatchLimits;
@@ -341,7 +341,7 @@ function correctHeader(
   }
   const isRight = latestMs === header.maxTimestamp && header.timestampType === 'createTime';
   if (!isRight) patchMaxTimestamp(bytes, at, latestMs, crc32c);
-  const corrected = isRight ? header : readSentHeader(bytes, at);
+  const corrected = isRight ? header : readProducedBatchHeader(bytes, at);
   return hasValidBase ? corrected : { ...corrected, newBaseTimestamp: 0 };
 }
 

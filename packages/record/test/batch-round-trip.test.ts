@@ -22,7 +22,7 @@ import {
 } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import { decodeRecords } from '@relevo/record/records';
-import { ANY_BATCH, validateBatch, verifyCrc } from '@relevo/record/validate';
+import { PERMISSIVE_BATCH_LIMITS, validateBatch, verifyCrc } from '@relevo/record/validate';
 import type { BatchLimits } from '@relevo/record/validate';
 import { anyRecords, batchOf, record } from './batches.ts';
 
@@ -180,7 +180,9 @@ test('single-field readers agree with readBatchHeader', () => {
   expect(sizeInBytesAt(shifted, 3)).toBe(batch.length);
   expect(recordCountAt(shifted, 3)).toBe(2);
   expect(verifyCrc(shifted, 3, batch.length, crc32c)).toBe(true);
-  expect(validateBatch(shifted, 3, shifted.length, crc32c, ANY_BATCH)).toEqual(header);
+  expect(validateBatch(shifted, 3, shifted.length, crc32c, PERMISSIVE_BATCH_LIMITS)).toEqual(
+    header,
+  );
 });
 
 test.each([

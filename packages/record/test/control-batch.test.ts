@@ -4,7 +4,7 @@ import { BatchError } from '@relevo/record/batch-error';
 import { decodeControlBatch, encodeControlBatch } from '@relevo/record/control-batch';
 import { crc32c } from '@relevo/record/crc32c';
 import { decodeRecords } from '@relevo/record/records';
-import { ANY_BATCH, validateBatch } from '@relevo/record/validate';
+import { PERMISSIVE_BATCH_LIMITS, validateBatch } from '@relevo/record/validate';
 import { batchOf, record } from './batches.ts';
 
 const OPTIONS = { timestampMs: 99, producerId: producerId(8), producerEpoch: producerEpoch(1) };
@@ -12,7 +12,7 @@ const OPTIONS = { timestampMs: 99, producerId: producerId(8), producerEpoch: pro
 test.each(['commit', 'abort'] as const)('a %s marker survives the round trip', (type) => {
   const marker = { type, coordinatorEpoch: 12 };
   const batch = encodeControlBatch(marker, { ...OPTIONS, baseOffset: offset(5) }, crc32c);
-  const header = validateBatch(batch, 0, batch.length, crc32c, ANY_BATCH);
+  const header = validateBatch(batch, 0, batch.length, crc32c, PERMISSIVE_BATCH_LIMITS);
   expect(header).toMatchObject({ isControl: true, isTransactional: true, baseOffset: 5 });
   expect(header).toMatchObject({ producerId: 8, producerEpoch: 1, baseSequence: -1 });
   expect(decodeControlBatch(batch)).toEqual(marker);
@@ -28,7 +28,7 @@ test('a leader change survives the round trip', () => {
     grantingVoters: [brokerId(2), brokerId(3)],
   } as const;
   const batch = encodeControlBatch(change, { timestampMs: 1 }, crc32c);
-  validateBatch(batch, 0, batch.length, crc32c, ANY_BATCH);
+  validateBatch(batch, 0, batch.length, crc32c, PERMISSIVE_BATCH_LIMITS);
   expect(decodeControlBatch(batch)).toEqual(change);
 });
 

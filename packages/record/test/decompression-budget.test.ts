@@ -1,5 +1,9 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { DECOMPRESSED_BYTES_MAX, Hold, tooLarge } from '@relevo/record/compression';
+import {
+  DECOMPRESSED_BYTES_MAX,
+  DecompressionReservation,
+  tooLarge,
+} from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { DecompressionBudget } from '@relevo/record/decompression-budget';
 import { expect, test } from 'vitest';
@@ -17,13 +21,13 @@ const codecs: CompressionCodecs = {
 
 class Callers {
   readonly #budget = new DecompressionBudget(codecs);
-  readonly holds: Hold[] = [];
+  readonly holds: DecompressionReservation[] = [];
   /** The sizes in MiB that were returned, and the errors. */
   readonly outcomes: (number | string)[] = [];
 
   async ask(...sizes: readonly number[]): Promise<void> {
     for (const size of sizes) {
-      const hold = new Hold();
+      const hold = new DecompressionReservation();
       this.holds.push(hold);
       this.#budget.decompress('zstd', Uint8Array.of(size), DECOMPRESSED_BYTES_MAX, { hold }).then(
         () => this.outcomes.push(size),

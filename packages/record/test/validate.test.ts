@@ -6,7 +6,12 @@ import type { BatchErrorCode } from '@relevo/record/batch-error';
 import { readBatchHeader, writeCrc } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import { decodeRecords, recordsSection } from '@relevo/record/records';
-import { ANY_BATCH, DecompressedCheck, batchesOf, validateBatch } from '@relevo/record/validate';
+import {
+  PERMISSIVE_BATCH_LIMITS,
+  DecompressedRecordsCheck,
+  batchesOf,
+  validateBatch,
+} from '@relevo/record/validate';
 import type { BatchLimits } from '@relevo/record/validate';
 import { readFileSync } from 'node:fs';
 import { anyRecords, batchOf, record } from './batches.ts';
@@ -155,7 +160,7 @@ test('batches thinned by compaction are valid in a log, but not from a producer'
     view.setInt32(8, 49);
     view.setInt32(57, 0);
   });
-  expect(check(emptied, ANY_BATCH)).toBe('accepted');
+  expect(check(emptied, PERMISSIVE_BATCH_LIMITS)).toBe('accepted');
   expect(check(emptied)).toBe('BAD_COUNT');
   const record1 = THREE.slice(61, 69);
   const gap = new Uint8Array(61 + record1.length);
@@ -166,7 +171,7 @@ test('batches thinned by compaction are valid in a log, but not from a producer'
     view.setInt32(57, 1);
     view.setInt8(64, 4);
   });
-  expect(check(thinned, ANY_BATCH)).toBe('accepted');
+  expect(check(thinned, PERMISSIVE_BATCH_LIMITS)).toBe('accepted');
   expect(check(thinned)).toBe('BAD_COUNT');
 });
 
@@ -215,7 +220,7 @@ describe('a batch for a compacted topic', () => {
   /** The records that the error names, for an uncompressed batch and for a decompressed one. */
   function refusedIn(batch: Uint8Array): readonly (readonly number[])[] {
     const header = readBatchHeader(batch);
-    const steps = new DecompressedCheck(recordsSection(batch, 0, header), header, limits);
+    const steps = new DecompressedRecordsCheck(recordsSection(batch, 0, header), header, limits);
     const checks = [
       (): unknown => validateBatch(batch, 0, batch.length, crc32c, limits),
       (): void => {

@@ -16,12 +16,12 @@ import { defined } from '@relevo/base/assert';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { describeRackShortage, spansRacks } from '@relevo/base/in-sync';
-import { EARLIER_BATCH_BYTES_MAX } from '@relevo/base/limits';
+import { LEGACY_BATCH_BYTES_MAX } from '@relevo/base/limits';
 import type { Clock, Crc32c, Logger, Timers } from '@relevo/base/ports';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { batchLimit, batchTooLarge } from '@relevo/controller/cluster/size-limits';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import { decideAction, refusalByState } from '@relevo/controller/topics/topic-state';
+import { decideAction, topicStateError } from '@relevo/controller/topics/topic-state';
 import { LogError } from '@relevo/log/files/log-error';
 import { recordLimitsOf } from '@relevo/log/partition/leader-batch';
 import { isRepeated } from '@relevo/log/producers/batch-decision';
@@ -32,13 +32,13 @@ import type { BatchHeader } from '@relevo/record/batch-header';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { validateBatch } from '@relevo/record/validate';
 import type { RemoteReads } from './archive/remote-reads.ts';
-import { DecompressionLanes, needsWork } from './decompression-lanes.ts';
+import { DecompressionQueues, needsDecompressionOrRewrite } from './decompression-lanes.ts';
 import type { CheckedBatch } from './decompression-lanes.ts';
 import type { ExtendedLeases } from './extended-leases.ts';
 import type { LeaderRole, WaitingAppend } from './leader-role.ts';
-import { leaseRefusal } from './lease.ts';
-import type { Lease } from './lease.ts';
-import { appendRun, checkWritable } from './mirrored-logs.ts';
+import { invalidLeaseError } from './lease.ts';
+import type { BrokerLease } from './lease.ts';
+import { appendMirroredBatches, checkWritable } from './mirrored-logs.ts';
 import { SDK_PRODUCER } from './partition-io.ts';
 import type {
   AppendOptions,
@@ -54,9 +54,14 @@ import type { PartitionMetrics } from './partition-metrics.ts';
 import type { PartitionTable } from './partition-table.ts';
 import type { Partition } from './partition.ts';
 import { ProducerChecks } from './producer-checks.ts';
-import { InvalidRecords, refusalOf } from './refusals.ts';
-import { RepeatChecks } from './repeat-checks.ts';
-import { checkContinuable, checkGuard, checkKind, encodeMarker } from './transactional-appends.ts';
+import { InvalidRecordsError, leadershipError } from './refusals.ts';
+import { DuplicateBatchChecks } from './repeat-checks.ts';
+import {
+  checkTransactionMayContinue,
+  checkVerificationGuard,
+  checkBatchAttributes,
+  encodeTransactionMarker,
+} from './transactional-appends.ts';
 
 /**
  * The minimum timeout for appends with acks=1 or acks=0, whatever the request says. They wait only
@@ -72,7 +77,7 @@ const LEASELESS_MS_MAX = 400;
 /** Transactions always wait for all in-sync replicas. */
 const IN_TRANSACTION = { acks: -1, leaderEpoch: -1 } as const;
 
-export interface AppendsDeps {
+export interface PartitionAppenderDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
@@ -85,7 +90,7 @@ export interface AppendsDeps {
   /** A client needs the partition now: if it is queued to be opened, open it next. */
   readonly prioritize: (topicId: string, partition: number) => void;
   readonly settingsOf: (topic: StoredTopic) => TopicSettings;
-  readonly lease: Lease;
+  readonly lease: BrokerLease;
   readonly extendedLeases: ExtendedLeases;
 }
 
@@ -107,24 +112,24 @@ interface Wait extends Pick<AppendOptions, 'acks'> {
   readonly done: Done;
 }
 
-export class Appends {
-  readonly #deps: AppendsDeps;
-  readonly #lanes: DecompressionLanes<CheckedAppend>;
+export class PartitionAppender {
+  readonly #deps: PartitionAppenderDeps;
+  readonly #decompressionQueues: DecompressionQueues<CheckedAppend>;
   readonly #producers: ProducerChecks;
-  readonly #repeats: RepeatChecks;
+  readonly #duplicateChecks: DuplicateBatchChecks;
   #stopping = false;
 
-  constructor(deps: AppendsDeps) {
+  constructor(deps: PartitionAppenderDeps) {
     this.#deps = deps;
     this.#producers = new ProducerChecks(deps);
-    this.#repeats = new RepeatChecks(deps);
-    this.#lanes = new DecompressionLanes({ ...deps, ready: this.#checked });
+    this.#duplicateChecks = new DuplicateBatchChecks(deps);
+    this.#decompressionQueues = new DecompressionQueues({ ...deps, ready: this.#appendValidated });
   }
 
   /** Refuses new batches from now on, and all that are not appended yet. */
   stop(): void {
     this.#stopping = true;
-    this.#lanes.drain((partition, { done }) => {
+    this.#decompressionQueues.drain((partition, { done }) => {
       const message = `${partition.name}: this broker is stopping, nothing was written: use another broker`;
       done(notWritten('SHUTTING_DOWN', message));
     });
@@ -141,9 +146,10 @@ export class Appends {
       const maxBytes = options.maxBytes ?? this.#checkSize(partition, batch);
       const limits = recordLimitsOf(partition.log.config, this.#deps.clock.wallMs(), maxBytes);
       const header = validateBatch(batch, 0, batch.length, this.#deps.crc32c, limits);
-      checkKind(header, options, this.#deps.image());
-      const isReady = !needsWork(header, options) && partition.log.acceptsNow(batch.length);
-      const appendsNow = isReady && !this.#lanes.isBusy(partition);
+      checkBatchAttributes(header, options, this.#deps.image());
+      const isReady =
+        !needsDecompressionOrRewrite(header, options) && partition.log.acceptsNow(batch.length);
+      const appendsNow = isReady && !this.#decompressionQueues.isBusy(partition);
       this.#admit(partition, header, options, appendsNow ? 'append' : 'queue');
       const { acks, timeoutMs } = options;
       const waitMs = acks === -1 ? timeoutMs : Math.max(timeoutMs, OWN_TIMEOUT_MIN_MS);
@@ -153,7 +159,7 @@ export class Appends {
         return;
       }
       const checked = { bytes: batch, header, limits, deadlineMs, at, options, done };
-      this.#lanes.put(partition, checked);
+      this.#decompressionQueues.enqueue(partition, checked);
     } catch (error) {
       const refusal = this.#refusalFor(error, at, options.producerRules);
       if (refusal === undefined) throw error;
@@ -168,10 +174,10 @@ export class Appends {
   verify(at: PartitionAddress, producerId: number, producerEpoch: number): Verification {
     try {
       this.#deps.prioritize(at.topicId, at.partition);
-      const partition = this.#led(at, IN_TRANSACTION);
+      const partition = this.#requireLeader(at, IN_TRANSACTION);
       checkWritable(this.#deps.image(), partition);
       if (partition.log.producers.isInTransaction(producerId, producerEpoch)) {
-        checkContinuable(partition, producerId, this.#deps.image());
+        checkTransactionMayContinue(partition, producerId, this.#deps.image());
         return 'ongoing';
       }
       return roleOf(partition).guards.take(producerId, producerEpoch);
@@ -199,9 +205,9 @@ export class Appends {
       this.#deps.prioritize(at.topicId, at.partition);
       const partition = this.#writable(at, options, true);
       const wallMs = clock.wallMs();
-      const batch = encodeMarker(marker, wallMs, crc32c);
+      const batch = encodeTransactionMarker(marker, wallMs, crc32c);
       const header = readBatchHeader(batch);
-      checkKind(header, options, image());
+      checkBatchAttributes(header, options, image());
       // Called only to validate the producer id: a transaction marker has no sequence number.
       this.#producers.decide(partition, header);
       const { log } = partition;
@@ -214,7 +220,7 @@ export class Appends {
         this.#omitMarker(partition, deadlineMs, done);
         return;
       }
-      if (repeat === undefined) this.#checkTakesNew(partition, options, header);
+      if (repeat === undefined) this.#checkAcceptsNewBatches(partition, options, header);
       const result = repeat ?? log.appendAsLeader(batch, replica.leaderEpoch, wallMs);
       this.#replicate(partition, batch, result, { acks: -1, wallMs, deadlineMs, done });
     } catch (error) {
@@ -241,7 +247,7 @@ export class Appends {
     const place = { baseOffset: partition.log.logEndOffset, leaderEpoch: role.replica.leaderEpoch };
     const waiting = { ...place, logAppendTimeMs: -1, repeatedTimestampMs: undefined, done };
     role.waitingForAll.add(place.baseOffset, deadlineMs, waiting);
-    role.answerReached();
+    role.acknowledgeSatisfied();
   }
 
   /**
@@ -255,18 +261,18 @@ export class Appends {
   ): Promise<AppendOutcome> {
     const { clock } = this.#deps;
     try {
-      const { log } = this.#led(at, { acks: -1, leaderEpoch });
-      if (!log.acceptsNow(run.length)) await log.make();
-      const partition = this.#led(at, { acks: -1, leaderEpoch });
+      const { log } = this.#requireLeader(at, { acks: -1, leaderEpoch });
+      if (!log.acceptsNow(run.length)) await log.prepareForAppends();
+      const partition = this.#requireLeader(at, { acks: -1, leaderEpoch });
       const role = roleOf(partition);
       if (!partition.mayAppend) return notWritten('NOT_ENOUGH_REPLICAS', notHeard(partition.name));
       const place = { baseOffset: log.logEndOffset, leaderEpoch: role.replica.leaderEpoch };
       const now = { wallMs: clock.wallMs(), monotonicMs: clock.monotonicMs() };
-      appendRun(partition, role, run, now);
+      appendMirroredBatches(partition, role, run, now);
       return await new Promise((done) => {
         const waiting = { ...place, logAppendTimeMs: -1, repeatedTimestampMs: undefined, done };
         role.waitingForAll.add(log.logEndOffset, now.monotonicMs + timeoutMs, waiting);
-        role.answerReached();
+        role.acknowledgeSatisfied();
       });
     } catch (error) {
       const refusal = this.#refusalFor(error, at);
@@ -279,7 +285,7 @@ export class Appends {
    * Appends or refuses a queued batch, once it has been checked and all earlier batches of its
    * partition are done.
    */
-  readonly #checked = (
+  readonly #appendValidated = (
     partition: Partition,
     { at, bytes, header, limits, options, deadlineMs, preAppendCheck, done }: CheckedAppend,
     failure: Error | undefined,
@@ -293,7 +299,7 @@ export class Appends {
         this.#runPreAppendCheck(led, options, header, preAppendCheck);
       // The batch was within the topic's size limit, but the broker may have re-encoded it into a
       // larger one. Allow that size, up to the largest batch that older brokers accept.
-      const maxBytes = Math.max(limits.maxBytes, Math.min(bytes.length, EARLIER_BATCH_BYTES_MAX));
+      const maxBytes = Math.max(limits.maxBytes, Math.min(bytes.length, LEGACY_BATCH_BYTES_MAX));
       this.#append(led, bytes, header, { ...options, maxBytes }, deadlineMs, done);
     } catch (error) {
       const refusal = this.#refusalFor(error, at, options.producerRules);
@@ -312,7 +318,7 @@ export class Appends {
 
   /** Answers the requests whose timeout has passed. Called periodically. */
   expire(nowMs: number): void {
-    this.#lanes.expire(nowMs, (partition, { done }) => {
+    this.#decompressionQueues.expire(nowMs, (partition, { done }) => {
       const message = `${partition.name}: the batch was not appended before its timeout, nothing was written`;
       done(notWritten('REQUEST_TIMED_OUT', message));
     });
@@ -333,12 +339,13 @@ export class Appends {
     const waitsForOthers = role.waitingForAll.size > 0 && role.replica.isr.length > 1;
     if (!waitsForOthers || lease.isValidOrExtended() || extendedLeases.covers(partition))
       role.leaselessSinceMs = undefined;
-    else if (nowMs - (role.leaselessSinceMs ??= nowMs) >= LEASELESS_MS_MAX) role.sendAway();
+    else if (nowMs - (role.leaselessSinceMs ??= nowMs) >= LEASELESS_MS_MAX)
+      role.refuseWaitingAppends();
   }
 
   /** Returns the partition if this broker leads it and the sender may write to it, else throws an ApiError. */
   #writable(at: PartitionAddress, options: AppendOptions, isMarker = false): Partition {
-    const partition = this.#led(at, options, isMarker);
+    const partition = this.#requireLeader(at, options, isMarker);
     if (options.origin === 'client') this.#checkNotInternal(partition);
     checkWritable(this.#deps.image(), partition);
     return partition;
@@ -356,14 +363,14 @@ export class Appends {
     nextStep: 'append' | 'queue',
   ): void {
     const decision = this.#producers.decide(partition, header, options.producerRules);
-    if (!isRepeated(decision)) this.#checkTakesNew(partition, options, header);
+    if (!isRepeated(decision)) this.#checkAcceptsNewBatches(partition, options, header);
     if (nextStep === 'queue') return;
     const { leaderEpoch } = roleOf(partition).replica;
     this.#producers.enforce(partition, leaderEpoch, header, decision, options.producerRules);
   }
 
   /** Returns the partition if this broker may append to it now, else throws an ApiError. */
-  #led(
+  #requireLeader(
     at: PartitionAddress,
     { leaderEpoch, acks }: Pick<AppendOptions, 'leaderEpoch' | 'acks'>,
     isMarker = false,
@@ -376,8 +383,8 @@ export class Appends {
     const needsAll = acks === -1;
     const hasLease = lease.isValid() || (needsAll && this.#hasExtendedLease(partition));
     const refusal = hasLease
-      ? refusalOf(image(), at, leaderEpoch, partition, isMarker)
-      : leaseRefusal(lease);
+      ? leadershipError(image(), at, leaderEpoch, partition, isMarker)
+      : invalidLeaseError(lease);
     if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
     const led = defined(partition, 'a partition that is not refused exists');
     led.wake();
@@ -435,12 +442,15 @@ export class Appends {
       throw new ApiError('OUT_OF_ORDER_SEQUENCE_NUMBER', message);
     }
     const role = roleOf(partition);
-    if (header.isTransactional && origin === 'client') checkGuard(partition, role, header, guard);
+    if (header.isTransactional && origin === 'client')
+      checkVerificationGuard(partition, role, header, guard);
     const wallMs = this.#deps.clock.wallMs();
     const result = log.appendAsLeader(batch, role.replica.leaderEpoch, wallMs, maxBytes);
     if (header.isTransactional && result.kind === 'appended') role.guards.remove(header.producerId);
     const mustCompare = result.kind === 'duplicate' && producerRules.mayReuseSequences;
-    const answer = mustCompare ? this.#repeats.before(done, partition, batch, result) : done;
+    const answer = mustCompare
+      ? this.#duplicateChecks.withDuplicateCheck(done, partition, batch, result)
+      : done;
     this.#replicate(partition, batch, result, { acks, wallMs, deadlineMs, done: answer });
   }
 
@@ -469,9 +479,9 @@ export class Appends {
     };
     // A duplicate waits like any other batch: the original may not be committed yet.
     if (acks === -1) role.waitingForAll.add(nextOffset, deadlineMs, waiting);
-    else role.waitingForOwn.add(nextOffset, deadlineMs, waiting);
+    else role.waitingForLocalSync.add(nextOffset, deadlineMs, waiting);
     if (isRepeat) {
-      role.answerReached();
+      role.acknowledgeSatisfied();
     } else {
       this.#deps.metrics.producedBytes.add(batch.length);
       partition.traffic.produced(batch.length, nextOffset - baseOffset);
@@ -507,12 +517,12 @@ export class Appends {
    * Throws if the topic is frozen, or too few replicas are in sync for a new batch. Callers skip this
    * for a retried batch that is already in the log, because its producer must learn that it was written.
    */
-  #checkTakesNew(partition: Partition, options: AppendOptions, header: BatchHeader): void {
+  #checkAcceptsNewBatches(partition: Partition, options: AppendOptions, header: BatchHeader): void {
     const { acks, producerRules = SDK_PRODUCER } = options;
     const { name, topicId } = partition;
     const { replica, shortage, hasFullDisk } = roleOf(partition);
     const image = this.#deps.image();
-    const refusal = refusalByState(image, topicId, 'append', 'write to it');
+    const refusal = topicStateError(image, topicId, 'append', 'write to it');
     if (refusal !== undefined && !header.isControl) {
       // The producer may retry: writes resume if the cluster switchover is cancelled.
       this.#producers.expectRetry(partition, replica.leaderEpoch, header, producerRules);
@@ -561,7 +571,7 @@ export class Appends {
       }
       return notWritten(error.code, `${name}: ${error.message}`);
     }
-    if (error instanceof InvalidRecords)
+    if (error instanceof InvalidRecordsError)
       return { ...notWritten(error.code, error.message), recordErrors: error.errors };
     if (error instanceof ApiError) return notWritten(error.code, error.message);
     if (error instanceof BatchError) {

@@ -21,11 +21,15 @@ import {
 import type { OpenedBatch } from '@relevo/log/compaction/compacted-batch';
 import { BatchError } from '@relevo/record/batch-error';
 import { BASE_TIMESTAMP_AT, BATCH_OVERHEAD } from '@relevo/record/batch-header';
-import { DECOMPRESSED_BYTES_MAX, Hold, tooLarge } from '@relevo/record/compression';
-import type { CompressionCodecs, StreamProblem } from '@relevo/record/compression';
+import {
+  DECOMPRESSED_BYTES_MAX,
+  DecompressionReservation,
+  tooLarge,
+} from '@relevo/record/compression';
+import type { CompressionCodecs, CompressedStreamProblem } from '@relevo/record/compression';
 import { setInt64 } from '@relevo/record/ints';
 import { RecordCursor, recordsSection } from '@relevo/record/records';
-import { DecompressedCheck } from '@relevo/record/validate';
+import { DecompressedRecordsCheck } from '@relevo/record/validate';
 import type { BatchLimits, CheckedHeader } from '@relevo/record/validate';
 import type { AppendOptions, PreAppendCheck } from './partition-io.ts';
 import type { Partition } from './partition.ts';
@@ -51,12 +55,12 @@ export interface CheckedBatch {
  * Whether a batch that `validateBatch` has accepted must still be decompressed, checked or
  * rewritten before its append.
  */
-export const needsWork = (
+export const needsDecompressionOrRewrite = (
   { compression, newBaseTimestamp }: CheckedHeader,
   { check }: CheckedBatch['options'],
 ): boolean => compression !== 'none' || newBaseTimestamp !== undefined || check !== undefined;
 
-export interface DecompressionLanesDeps<Batch extends CheckedBatch> {
+export interface DecompressionQueuesDeps<Batch extends CheckedBatch> {
   readonly timers: Timers;
   readonly crc32c: Crc32c;
   readonly codecs: CompressionCodecs;
@@ -72,29 +76,38 @@ interface Entry<Batch> {
   batch: Batch;
   state: 'checking' | 'ready' | 'gone';
   failure: Error | undefined;
-  readonly hold: Hold;
+  readonly hold: DecompressionReservation;
 }
 
-export class DecompressionLanes<Batch extends CheckedBatch> {
-  readonly #deps: DecompressionLanesDeps<Batch>;
-  readonly #lanes = new Map<Partition, Entry<Batch>[]>();
+export class DecompressionQueues<Batch extends CheckedBatch> {
+  readonly #deps: DecompressionQueuesDeps<Batch>;
+  readonly #queues = new Map<Partition, Entry<Batch>[]>();
 
-  constructor(deps: DecompressionLanesDeps<Batch>) {
+  constructor(deps: DecompressionQueuesDeps<Batch>) {
     this.#deps = deps;
   }
 
   /** Whether new batches of the partition must wait for earlier ones. */
   isBusy(partition: Partition): boolean {
-    return this.#lanes.size > 0 && this.#lanes.has(partition);
+    return this.#queues.size > 0 && this.#queues.has(partition);
   }
 
   /** Queues a batch for validation. The `ready` callback later gets each partition's batches in their queued order. */
-  put(partition: Partition, batch: Batch): void {
+  enqueue(partition: Partition, batch: Batch): void {
     const mustMakeFiles = !partition.log.acceptsNow(batch.bytes.length);
-    const state = needsWork(batch.header, batch.options) || mustMakeFiles ? 'checking' : 'ready';
-    const entry: Entry<Batch> = { partition, batch, state, failure: undefined, hold: new Hold() };
-    const lane = this.#lanes.get(partition);
-    if (lane === undefined) this.#lanes.set(partition, [entry]);
+    const state =
+      needsDecompressionOrRewrite(batch.header, batch.options) || mustMakeFiles
+        ? 'checking'
+        : 'ready';
+    const entry: Entry<Batch> = {
+      partition,
+      batch,
+      state,
+      failure: undefined,
+      hold: new DecompressionReservation(),
+    };
+    const lane = this.#queues.get(partition);
+    if (lane === undefined) this.#queues.set(partition, [entry]);
     else lane.push(entry);
     if (state === 'checking') void this.#check(entry, mustMakeFiles);
   }
@@ -113,7 +126,7 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
     isWanted: (entry: Entry<Batch>) => boolean,
     gone: (partition: Partition, batch: Batch) => void,
   ): void {
-    for (const [partition, lane] of [...this.#lanes]) {
+    for (const [partition, lane] of [...this.#queues]) {
       const taken = lane.filter(isWanted);
       if (taken.length === 0) continue;
       for (const entry of taken) {
@@ -121,21 +134,22 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
         entry.hold.end();
       }
       for (const { batch } of taken) gone(partition, batch);
-      this.#serve(partition);
+      this.#releaseReady(partition);
     }
   }
 
   async #check(entry: Entry<Batch>, mustMakeFiles: boolean): Promise<void> {
     try {
-      if (mustMakeFiles) await entry.partition.log.make();
-      if (needsWork(entry.batch.header, entry.batch.options)) await this.#decompress(entry);
+      if (mustMakeFiles) await entry.partition.log.prepareForAppends();
+      if (needsDecompressionOrRewrite(entry.batch.header, entry.batch.options))
+        await this.#decompress(entry);
     } catch (error) {
       entry.failure = error instanceof Error ? error : new Error(messageOf(error));
     }
     entry.hold.end();
     if (entry.state !== 'checking') return;
     entry.state = 'ready';
-    this.#serve(entry.partition);
+    this.#releaseReady(entry.partition);
   }
 
   async #decompress(entry: Entry<Batch>): Promise<void> {
@@ -143,7 +157,7 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
     const { bytes, limits, options } = entry.batch;
     let { header } = entry.batch;
     let isIrregular = false;
-    const onProblem = (problem: StreamProblem): void => {
+    const onProblem = (problem: CompressedStreamProblem): void => {
       if (problem === 'linkedBlocks') throw new BatchError('BAD_RECORD', LINKED_BLOCKS);
       isIrregular = true;
     };
@@ -154,7 +168,7 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
       { hold: entry.hold, onProblem },
     );
     if (header.compression !== 'none') {
-      const check = new DecompressedCheck(decompressed, header, limits);
+      const check = new DecompressedRecordsCheck(decompressed, header, limits);
       while (entry.state === 'checking' && !check.step(RECORDS_PER_TURN)) await this.#pause();
       if (entry.state !== 'checking') return;
       header = check.correctHeader(bytes, crc32c);
@@ -168,7 +182,7 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
     }
     if (!isIrregular && header.newBaseTimestamp === undefined) return;
     const baseTimestamp = header.newBaseTimestamp ?? header.baseTimestamp;
-    const rewritten = await this.#rewritten({ bytes, header, decompressed }, baseTimestamp);
+    const rewritten = await this.#reencode({ bytes, header, decompressed }, baseTimestamp);
     entry.batch = { ...entry.batch, bytes: rewritten };
   }
 
@@ -176,7 +190,7 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
    * Encodes a batch again with the same records and timestamps, in a form that every reader
    * understands.
    */
-  async #rewritten(batch: OpenedBatch, baseTimestamp: number): Promise<Uint8Array> {
+  async #reencode(batch: OpenedBatch, baseTimestamp: number): Promise<Uint8Array> {
     const { codecs, crc32c } = this.#deps;
     const { compression, recordCount: count, maxTimestamp } = batch.header;
     const work = withBaseTimestamp(batch, [0, Infinity], baseTimestamp);
@@ -204,8 +218,8 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
    * Hands the partition's queued batches to the `ready` callback, in order, and stops at the first
    * one that is still being validated.
    */
-  #serve(partition: Partition): void {
-    const lane = this.#lanes.get(partition);
+  #releaseReady(partition: Partition): void {
+    const lane = this.#queues.get(partition);
     if (lane === undefined) return;
     for (;;) {
       const first = lane[0];
@@ -215,6 +229,6 @@ export class DecompressionLanes<Batch extends CheckedBatch> {
       if (first.state === 'ready') this.#deps.ready(partition, first.batch, first.failure);
     }
     // Delete the partition's queue only now, because the `ready` callback may have added batches.
-    this.#lanes.delete(partition);
+    this.#queues.delete(partition);
   }
 }

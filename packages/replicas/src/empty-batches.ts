@@ -18,14 +18,14 @@ const READS_MAX = 256;
 /** The batches that a read returns; undefined if the reader had no memory for them. */
 type Batches = Uint8Array | undefined | Promise<Uint8Array | undefined>;
 
-export interface SkippedEmpty {
+export interface EmptyBatchPolicy {
   readonly keepsLast: boolean;
   /** Called once per read from which batches without records were removed. */
   readonly onSkipped: () => void;
 }
 
 export interface FurtherReads {
-  readonly skipsEmpty: SkippedEmpty;
+  readonly skipsEmpty: EmptyBatchPolicy;
   /** The offset at which reading stops (exclusive). */
   readonly end: Offset;
   readonly read: (offset: Offset) => Batches;
@@ -35,10 +35,10 @@ export interface FurtherReads {
  * Removes the batches without records, and reads further if no others are left. `batches` must be
  * whole batches, as `further.read` returns them.
  */
-export function withoutEmpty(batches: Batches, further: FurtherReads, reads = 1): Batches {
+export function skipEmptyBatches(batches: Batches, further: FurtherReads, reads = 1): Batches {
   if (batches === undefined) return undefined;
   if (batches instanceof Promise) {
-    return batches.then((bytes) => withoutEmpty(bytes, further, reads));
+    return batches.then((bytes) => skipEmptyBatches(bytes, further, reads));
   }
   const runs: Uint8Array[] = [];
   /** The byte positions of the start and end of the last empty batch found so far. */
@@ -55,5 +55,5 @@ export function withoutEmpty(batches: Batches, further: FurtherReads, reads = 1)
   const next = nextOffsetAt(batches, emptyAt);
   if (next >= further.end) return batches.subarray(further.skipsEmpty.keepsLast ? emptyAt : runAt);
   if (reads === READS_MAX) return batches.subarray(emptyAt);
-  return withoutEmpty(further.read(next), further, reads + 1);
+  return skipEmptyBatches(further.read(next), further, reads + 1);
 }

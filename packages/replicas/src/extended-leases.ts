@@ -14,15 +14,15 @@
  * ask the followers anew, with `confirm`.
  */
 import type { BrokerId } from '@relevo/base/ids';
-import { stretched } from '@relevo/base/local-health';
+import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { Route, TimerHandle } from '@relevo/base/ports';
 import type { StoredTopic } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type { LeaderReplica } from '@relevo/replication/leader-replica';
-import type { Lease } from './lease.ts';
+import type { BrokerLease } from './lease.ts';
 import type { Partition } from './partition.ts';
-import { EpochWitness, epochsRoute } from './replication/epoch-calls.ts';
+import { LeaderEpochConfirmer, confirmEpochsRoute } from './replication/epoch-calls.ts';
 import type { EpochCallsDeps } from './replication/epoch-calls.ts';
 
 /** With this fraction of the lease left, followers are asked to extend it, so that clients notice no gap. */
@@ -31,14 +31,14 @@ const FIRST_ROUND_PART = 0.45;
 const ROUNDS_PER_SESSION = 3;
 
 export interface ExtendedLeasesDeps extends EpochCallsDeps, LocalHealthDeps {
-  readonly lease: Lease;
+  readonly lease: BrokerLease;
   readonly settingsOf: (topic: StoredTopic) => TopicSettings;
 }
 
 export class ExtendedLeases {
   readonly #sessionTimeoutMs: number;
   readonly #deps: ExtendedLeasesDeps;
-  readonly #witnesses = new Map<BrokerId, EpochWitness>();
+  readonly #epochConfirmers = new Map<BrokerId, LeaderEpochConfirmer>();
   #timer: TimerHandle | undefined;
   #wasUnconfirmed = false;
   /** The metadata index at which followers were last asked. */
@@ -50,7 +50,7 @@ export class ExtendedLeases {
   }
 
   route(): Route {
-    return epochsRoute(this.#deps, (partition) => this.#isExtensible(partition));
+    return confirmEpochsRoute(this.#deps, (partition) => this.#isExtensible(partition));
   }
 
   /** If the controller's lease is running out, asks followers to confirm this broker as leader. Call it regularly. */
@@ -70,7 +70,7 @@ export class ExtendedLeases {
 
   close(): void {
     this.#timer?.cancel();
-    for (const witness of this.#witnesses.values()) witness.close();
+    for (const witness of this.#epochConfirmers.values()) witness.close();
   }
 
   /** Whether the lease has expired and no follower confirms this broker as leader, so it is probably fenced. */
@@ -91,7 +91,7 @@ export class ExtendedLeases {
     const replica = partition && this.#leadership(partition);
     if (replica === undefined) return false;
     const isOutdated = replica.replicas.some((id) =>
-      this.#witnesses.get(id)?.outdated.has(replica),
+      this.#epochConfirmers.get(id)?.outdated.has(replica),
     );
     if (isOutdated) return false;
     const oldestMs = this.#deps.clock.monotonicMs() - this.#timeoutMs();
@@ -106,7 +106,7 @@ export class ExtendedLeases {
   async confirm(partition: Partition | undefined): Promise<boolean> {
     const replica = partition && this.#leadership(partition);
     if (partition === undefined || replica === undefined) return false;
-    const calls = replica.successors.map((id) => this.#witness(id).ask(partition, replica));
+    const calls = replica.successors.map((id) => this.#confirmerFor(id).ask(partition, replica));
     return (await Promise.all(calls)).every((confirmed) => confirmed.has(replica));
   }
 
@@ -125,7 +125,7 @@ export class ExtendedLeases {
   }
 
   #confirmedMs(id: BrokerId, replica: LeaderReplica): number {
-    return this.#witnesses.get(id)?.confirmedMs.get(replica) ?? -Infinity;
+    return this.#epochConfirmers.get(id)?.confirmedMs.get(replica) ?? -Infinity;
   }
 
   #askAll(): void {
@@ -134,7 +134,7 @@ export class ExtendedLeases {
       const replica = this.#leadership(partition);
       if (replica === undefined) continue;
       for (const id of replica.replicas)
-        if (id !== localId) void this.#witness(id).ask(partition, replica);
+        if (id !== localId) void this.#confirmerFor(id).ask(partition, replica);
     }
   }
 
@@ -154,11 +154,12 @@ export class ExtendedLeases {
     return !settingsOf(topic).uncleanLeaderElectionEnable;
   }
 
-  #witness(id: BrokerId): EpochWitness {
-    const witness = this.#witnesses.get(id) ?? new EpochWitness(id, this.#timeoutMs, this.#deps);
-    this.#witnesses.set(id, witness);
+  #confirmerFor(id: BrokerId): LeaderEpochConfirmer {
+    const witness =
+      this.#epochConfirmers.get(id) ?? new LeaderEpochConfirmer(id, this.#timeoutMs, this.#deps);
+    this.#epochConfirmers.set(id, witness);
     return witness;
   }
 
-  readonly #timeoutMs = (): number => stretched(this.#deps, this.#sessionTimeoutMs);
+  readonly #timeoutMs = (): number => stretchedTimeoutMs(this.#deps, this.#sessionTimeoutMs);
 }

@@ -11,21 +11,21 @@
  *
  * During a leader failover, a follower lets fetches wait instead: see `keepsClient`.
  */
-import type { DistanceDeps } from '@relevo/base/distance';
+import type { ConnectLatencyDeps } from '@relevo/base/distance';
 import type { BrokerId, Offset } from '@relevo/base/ids';
-import { stretched } from '@relevo/base/local-health';
+import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { ProducePurgatory } from '@relevo/replication/purgatory';
 import type { FollowerPosition } from '@relevo/rpc/gen/cluster/replication';
-import type { Lease } from './lease.ts';
-import type { LoopTurn } from './loop-turn.ts';
+import type { BrokerLease } from './lease.ts';
+import type { EndOfTurnQueue } from './loop-turn.ts';
 import type { FollowerRole, Partition } from './partition.ts';
 import type { ReadOptions } from './partition-io.ts';
 import type { PartitionTable } from './partition-table.ts';
 import type { BackgroundWork } from './quiescence.ts';
-import type { Watchers } from './watchers.ts';
+import type { PartitionWatchers } from './watchers.ts';
 
 /**
  * How often each follower rechecks whether it may serve fetches from clients. This catches changes
@@ -47,16 +47,16 @@ const FAILOVER_ROUND_TRIPS = 42;
 /** The time allowed for electing a new controller, when estimating how long a leader failover can take. */
 const ELECTION_WAIT_MS = 7000;
 
-interface FollowerReadsDeps extends DistanceDeps, LocalHealthDeps {
+interface FollowerReadsDeps extends ConnectLatencyDeps, LocalHealthDeps {
   readonly clock: Clock;
   readonly timers: Timers;
-  readonly turn: LoopTurn;
+  readonly turn: EndOfTurnQueue;
   readonly localId: BrokerId;
   readonly table: PartitionTable;
   readonly image: () => ClusterImage;
-  readonly lease: Lease;
+  readonly lease: BrokerLease;
   readonly sessionTimeoutMs: number;
-  readonly watchers: Watchers;
+  readonly watchers: PartitionWatchers;
   /** Sends the position of a follower on this broker to its leader. */
   readonly acknowledge: (partition: Partition) => void;
   /**
@@ -151,7 +151,7 @@ export class FollowerReads implements BackgroundWork {
   readableFrom(partition: Partition): Offset | undefined {
     const { clock, lease, roundTripMs = 0 } = this.#deps;
     const { follower: role } = partition;
-    if (role === undefined || partition.isDamagedInPart || !lease.isValid()) return undefined;
+    if (role === undefined || partition.isPartlyDamaged || !lease.isValid()) return undefined;
     const { isConfirmed, hasCommitted, lostLeaderMs } = role.replica;
     const isInSync = this.#isInSync(partition, role);
     const awaitsFailover = clock.monotonicMs() - lostLeaderMs < FAILOVER_ROUND_TRIPS * roundTripMs;
@@ -167,7 +167,7 @@ export class FollowerReads implements BackgroundWork {
   }
 
   serves(partition: Partition, options: ReadOptions): boolean {
-    if (!this.#isOwnClient(partition, options)) return false;
+    if (!this.#isSameRackClient(partition, options)) return false;
     return options.offset >= (this.readableFrom(partition) ?? Infinity);
   }
 
@@ -181,14 +181,15 @@ export class FollowerReads implements BackgroundWork {
   keepsClient(partition: Partition, options: ReadOptions): boolean {
     const { clock, lease, sessionTimeoutMs } = this.#deps;
     const { follower: role } = partition;
-    if (role === undefined || (lease.isValid() && role.replica.hasAnswer)) return false;
-    if (!this.#isOwnClient(partition, options) || !this.#isInSync(partition, role)) return false;
+    if (role === undefined || (lease.isValid() && role.replica.isSubscribed)) return false;
+    if (!this.#isSameRackClient(partition, options) || !this.#isInSync(partition, role))
+      return false;
     const waitedMs = clock.monotonicMs() - this.#inTouchMs(this.#stateOf(role));
-    return waitedMs < 2 * stretched(this.#deps, sessionTimeoutMs) + ELECTION_WAIT_MS;
+    return waitedMs < 2 * stretchedTimeoutMs(this.#deps, sessionTimeoutMs) + ELECTION_WAIT_MS;
   }
 
   /** Whether the client is in this follower's rack, and its leader epoch (if it sent one) is the follower's. */
-  #isOwnClient({ follower }: Partition, { zone, leaderEpoch }: ReadOptions): boolean {
+  #isSameRackClient({ follower }: Partition, { zone, leaderEpoch }: ReadOptions): boolean {
     const { image, localId } = this.#deps;
     if (zone === undefined || image().brokers.get(localId)?.rack !== zone.rack) return false;
     return leaderEpoch < 0 || leaderEpoch === follower?.replica.leaderEpoch;
@@ -234,7 +235,7 @@ export class FollowerReads implements BackgroundWork {
   changed(partition: Partition): void {
     partition.wake();
     this.#changed.add(partition);
-    this.#deps.turn.atEnd(this.#reviewChanged);
+    this.#deps.turn.defer(this.#reviewChanged);
   }
 
   readonly #reviewChanged = (): void => {
@@ -249,16 +250,16 @@ export class FollowerReads implements BackgroundWork {
     if (role === undefined) return watchers.followerChanged(partition);
     const state = this.#stateOf(role);
     const from = this.readableFrom(partition);
-    const isInTouch = from !== undefined && role.replica.hasAnswer;
+    const isInTouch = from !== undefined && role.replica.isSubscribed;
     state.inTouchMs = isInTouch ? clock.monotonicMs() : this.#inTouchMs(state);
     state.isInTouch = isInTouch;
     const hasNews =
       from !== state.readableFrom || partition.logStartOffset !== state.logStartOffset;
-    if (hasNews && role.replica.hasAnswer) acknowledge(partition);
+    if (hasNews && role.replica.isSubscribed) acknowledge(partition);
     const hasMoved = highWatermark !== state.highWatermark;
     state.highWatermark = highWatermark;
     let bytes = 0;
-    state.uncommitted.reach(highWatermark, (size) => (bytes += size));
+    state.uncommitted.takeUpTo(highWatermark, (size) => (bytes += size));
     // Normally, just tell the waiting fetches how many more bytes are committed. Make them all read
     // again if that number is unknown (0), or if this follower may no longer serve clients.
     if (from === undefined || (hasMoved && bytes === 0)) watchers.followerChanged(partition);

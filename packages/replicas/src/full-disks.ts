@@ -5,7 +5,7 @@ import type { Fullness } from '@relevo/log/files/free-space';
 import type { LeaderRole } from './leader-role.ts';
 import type { Partition } from './partition.ts';
 
-export interface FullDisksDeps {
+export interface DiskShortageDeps {
   readonly localId: BrokerId;
   /** Returns whether a broker's disk is full. For other brokers, that is their last report to this leader. */
   readonly fullnessOf: (broker: BrokerId) => Fullness | undefined;
@@ -15,11 +15,11 @@ export interface FullDisksDeps {
  * Checks whether full disks block writes to the partition, and updates `role.shortage`. Returns
  * true if the leader should resign.
  */
-export function reviewDisks(
+export function updateDiskShortage(
   { log, name }: Partition,
   role: LeaderRole,
   nowMs: number,
-  { localId, fullnessOf }: FullDisksDeps,
+  { localId, fullnessOf }: DiskShortageDeps,
 ): boolean {
   const { replica, shortage } = role;
   role.shortage = undefined;
@@ -28,7 +28,7 @@ export function reviewDisks(
   if (!role.hasFullDisk && replica.hasEnoughInSync && shortage === undefined) return false;
   const full = replica.replicas.filter((id) => lacksRoom(fullnessOf(id), log.config.usesReserve));
   role.hasFullDisk &&= full.includes(localId);
-  const haveRoom = replica.areEnough(replica.isr.filter((id) => !full.includes(id)));
+  const haveRoom = replica.satisfiesMinIsr(replica.isr.filter((id) => !full.includes(id)));
   // Uncommitted records count as stuck writes too. The ISR size is not enough to go by, because a
   // follower with a full disk briefly rejoins the ISR each time it retries.
   const isStuck = !replica.hasEnoughInSync || replica.highWatermark < replica.logEndOffset;

@@ -6,7 +6,7 @@ import type { Clock } from '@relevo/base/ports';
 import type { ClientLatency } from '@relevo/replication/client-latency';
 import type { LeaderReplica } from '@relevo/replication/leader-replica';
 import { ProducePurgatory } from '@relevo/replication/purgatory';
-import type { AppendOutcome, Shortage } from './partition-io.ts';
+import type { AppendOutcome, DiskShortage } from './partition-io.ts';
 import { VerificationGuards } from './verification-guards.ts';
 
 /** An appended batch that is not answered yet. */
@@ -21,7 +21,7 @@ export interface WaitingAppend {
 }
 
 /** A follower's stream, to which a leader pushes its appends. */
-export interface Subscriber {
+export interface FollowerSubscriber {
   appended(batch: Uint8Array, baseOffset: Offset, nextOffset: Offset): void;
   boundsMoved(): void;
   /** This broker no longer leads the partition, or its log is gone. */
@@ -53,14 +53,14 @@ export class LeaderRole {
   /** Appends with acks=all that wait for the high watermark to pass them. */
   readonly waitingForAll: ProducePurgatory<WaitingAppend> = new ProducePurgatory();
   /** Appends with acks=1 or acks=0 that wait for the leader's own fsync. */
-  readonly waitingForOwn: ProducePurgatory<WaitingAppend> = new ProducePurgatory();
-  readonly subscribers: Set<Subscriber> = new Set();
+  readonly waitingForLocalSync: ProducePurgatory<WaitingAppend> = new ProducePurgatory();
+  readonly subscribers: Set<FollowerSubscriber> = new Set();
   /** The durable local log start offset of each follower that has reported one. */
   readonly followerStarts: Map<BrokerId, Offset> = new Map();
   /** An append was refused because the disk is full. */
   hasFullDisk = false;
   /** Set while full disks, here or on followers, block writes to the partition. */
-  shortage: Shortage | undefined;
+  shortage: DiskShortage | undefined;
   /** The total size of the batches appended in this leadership. */
   appendedBytes = 0;
   /** When this leader last asked to resign, as long as that request may still take effect. */
@@ -92,11 +92,11 @@ export class LeaderRole {
   }
 
   /** Whether this leader is idle: no append, ISR change or resignation is pending, and no disk is full. */
-  get isAtRest(): boolean {
+  get hasNoPendingWork(): boolean {
     const isTroubled =
       this.hasFullDisk || this.shortage !== undefined || this.resignedMs !== undefined;
-    const waiting = this.waitingForAll.size + this.waitingForOwn.size;
-    return !isTroubled && waiting === 0 && this.replica.isAtRest;
+    const waiting = this.waitingForAll.size + this.waitingForLocalSync.size;
+    return !isTroubled && waiting === 0 && this.replica.isIdle;
   }
 
   /** The leader has appended `batch`; it is not synced or answered yet. */
@@ -117,28 +117,28 @@ export class LeaderRole {
    * that wrote nothing, such as a duplicate, because no later fsync or replication may come to
    * complete it.
    */
-  answerReached(): void {
-    this.waitingForAll.reach(this.replica.highWatermark, this.#acknowledge);
-    this.waitingForOwn.reach(this.replica.syncedEndOffset, this.#acknowledge);
+  acknowledgeSatisfied(): void {
+    this.waitingForAll.takeUpTo(this.replica.highWatermark, this.#acknowledge);
+    this.waitingForLocalSync.takeUpTo(this.replica.syncedEndOffset, this.#acknowledge);
   }
 
   /** Call it when the leader's log is fsynced up to offset `end`. Returns whether the high watermark advanced. */
   synced(end: Offset): boolean {
     const moved = this.replica.synced(end);
-    this.waitingForOwn.reach(end, this.#acknowledge);
+    this.waitingForLocalSync.takeUpTo(end, this.#acknowledge);
     return moved;
   }
 
   /** Handles an advance of the high watermark. Returns the bytes of the newly committed batches. */
   committed(highWatermark: Offset): number {
-    this.waitingForAll.reach(highWatermark, this.#acknowledge);
+    this.waitingForAll.takeUpTo(highWatermark, this.#acknowledge);
     if (this.#timedEnd > 0 && highWatermark >= this.#timedEnd) {
       const nowMs = this.#deps.clock.monotonicMs();
       this.#deps.latency.observe(nowMs - this.#timedMs, nowMs);
       this.#timedEnd = 0;
     }
     let bytes = 0;
-    this.#uncommitted.reach(highWatermark, (size) => (bytes += size));
+    this.#uncommitted.takeUpTo(highWatermark, (size) => (bytes += size));
     this.boundsMoved();
     return bytes;
   }
@@ -155,11 +155,11 @@ export class LeaderRole {
   expire(nowMs: number): void {
     const timedOut = (waiting: WaitingAppend): void => this.#refuse(waiting, 'REQUEST_TIMED_OUT');
     this.waitingForAll.expire(nowMs, timedOut);
-    this.waitingForOwn.expire(nowMs, timedOut);
+    this.waitingForLocalSync.expire(nowMs, timedOut);
   }
 
   /** Refuses the appends that wait for followers, so that their producers look for another leader. */
-  sendAway(): void {
+  refuseWaitingAppends(): void {
     this.waitingForAll.drain((waiting) => this.#refuse(waiting, 'NOT_LEADER_OR_FOLLOWER'));
   }
 
@@ -170,7 +170,7 @@ export class LeaderRole {
   end(error: ErrorCode): void {
     const refuse = (waiting: WaitingAppend): void => this.#refuse(waiting, error);
     this.waitingForAll.drain(refuse);
-    this.waitingForOwn.drain(refuse);
+    this.waitingForLocalSync.drain(refuse);
     for (const subscriber of this.subscribers) subscriber.ended(error);
   }
 
@@ -183,7 +183,7 @@ export class LeaderRole {
       logAppendTimeMs,
       repeatedTimestampMs,
       logStartOffset: this.#partition.logStartOffset,
-      syncedOn: this.#partition.leader?.replica.syncedOn(endOffset) ?? [],
+      syncedOn: this.#partition.leader?.replica.replicasSyncedTo(endOffset) ?? [],
     });
   };
 

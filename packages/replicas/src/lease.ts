@@ -20,7 +20,7 @@
  */
 import type { ApiError } from '@relevo/base/errors';
 
-export interface Lease {
+export interface BrokerLease {
   /** Whether records may be served and acknowledged now. */
   isValid(): boolean;
   /**
@@ -47,7 +47,7 @@ export interface Lease {
 }
 
 /** The error that clients get while this broker's lease from the controller is not valid. */
-export const leaseRefusal = (lease: Lease): Pick<ApiError, 'code' | 'message'> => ({
+export const invalidLeaseError = (lease: BrokerLease): Pick<ApiError, 'code' | 'message'> => ({
   code: 'LEADER_NOT_AVAILABLE',
   message: lease.whyInvalid(),
 });

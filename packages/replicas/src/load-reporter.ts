@@ -65,7 +65,7 @@ export class LoadReporter {
   readonly #deps: LoadReporterDeps;
   readonly #measured = new Map<Partition, Measured>();
   /** The idle replicas whose average write rate has not decayed to zero yet. */
-  readonly #fading: Partition[] = [];
+  readonly #decaying: Partition[] = [];
   #measuredMs = 0;
   #sequence = 0;
   /**
@@ -104,7 +104,7 @@ export class LoadReporter {
     if (brokerEpoch === undefined || levelOf(features, METADATA_VERSION) < MOVES_LEVEL) return;
     const atMs = clock.monotonicMs();
     const last = this.#last?.term === term ? this.#last : undefined;
-    const pages = this.#changes(atMs, last === undefined);
+    const pages = this.#measureReplicas(atMs, last === undefined);
     const copies = this.#deps.copies();
     const isQuiet = pages[0]?.size === 0 && copies.length === 0 && last?.copies === 0;
     if (isQuiet && atMs - last.atMs < QUIET_MS) return;
@@ -132,13 +132,13 @@ export class LoadReporter {
    * Measures the size and write rate of the replicas. Returns the changes that the controller does
    * not know yet, split into one or more reports.
    */
-  #changes(nowMs: number, isFirst: boolean): readonly Changes[] {
+  #measureReplicas(nowMs: number, isFirst: boolean): readonly Changes[] {
     const elapsedMs = nowMs - this.#measuredMs;
     this.#measuredMs = nowMs;
     const changed: [Partition, Measured][] = [];
     const gone: Partition[] = [];
     const { replicas } = this.#deps;
-    const recent = new Set([...this.#fading.splice(0), ...replicas.takeChanged()]);
+    const recent = new Set([...this.#decaying.splice(0), ...replicas.takeChanged()]);
     for (const partition of isFirst ? new Set([...recent, ...replicas.values()]) : recent) {
       if (!partition.isOpen || partition.failure !== undefined) {
         if (this.#measured.delete(partition)) gone.push(partition);
@@ -152,7 +152,7 @@ export class LoadReporter {
       }
       if (partition.activity !== 'active') {
         if (bytes !== known.bytes || known.writeBytesPerSecond >= QUIET_BYTES_PER_SECOND)
-          this.#fading.push(partition);
+          this.#decaying.push(partition);
         else known.writeBytesPerSecond = 0;
       }
       if (measure(known, bytes, elapsedMs) || isFirst) changed.push([partition, known]);

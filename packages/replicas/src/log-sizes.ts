@@ -5,7 +5,7 @@ import type { PartitionTable } from './partition-table.ts';
  * The records of a partition that are past their retention limit, but that the leader keeps because
  * a consumer group has not read them yet.
  */
-export interface Kept {
+export interface RetainedForGroups {
   readonly bytes: number;
   /**
    * The slowest of the consumer groups whose unread records delay retention. Empty if it is
@@ -14,7 +14,7 @@ export interface Kept {
   readonly group: string;
 }
 
-export const NOTHING_KEPT: Kept = { bytes: 0, group: '' };
+export const NOTHING_RETAINED: RetainedForGroups = { bytes: 0, group: '' };
 
 export interface LogSize {
   readonly partition: number;
@@ -37,7 +37,7 @@ export interface LogSize {
   readonly keptFor: string;
 }
 
-export interface TopicLogs {
+export interface TopicLogSizes {
   readonly topic: string;
   readonly partitions: readonly LogSize[];
 }
@@ -49,8 +49,8 @@ export interface TopicLogs {
 export function logSizes(
   table: PartitionTable,
   names: ReadonlySet<string>,
-  keptOf: (partition: Partition) => Kept = () => NOTHING_KEPT,
-): readonly TopicLogs[] {
+  keptOf: (partition: Partition) => RetainedForGroups = () => NOTHING_RETAINED,
+): readonly TopicLogSizes[] {
   const byTopic = new Map<string, LogSize[]>();
   for (const partition of table.values()) {
     const { topic, number, failure, isOpen } = partition;
@@ -87,7 +87,7 @@ export function logSizes(
  * Estimates the size of the local log from `offset` on. Within a segment, records count as equally
  * large.
  */
-export function bytesFrom({ log }: Partition, offset: number): number {
+export function estimateBytesFrom({ log }: Partition, offset: number): number {
   let bytes = 0;
   for (const { baseOffset, nextOffset, sizeBytes } of log.segments) {
     if (nextOffset <= Math.max(offset, baseOffset)) continue;

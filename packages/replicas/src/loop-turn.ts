@@ -4,7 +4,7 @@ import type { Timers } from '@relevo/base/ports';
  * Defers work to the end of the current event-loop turn, so that messages that arrive together are
  * answered, pushed and synced together. A task that is requested several times runs once.
  */
-export class LoopTurn {
+export class EndOfTurnQueue {
   readonly #timers: Timers;
   #tasks = new Set<() => void>();
   #scheduled = false;
@@ -17,7 +17,7 @@ export class LoopTurn {
   /**
    * Runs `task` at the end of this turn. Tasks run in the order in which they were first requested.
    */
-  atEnd(task: () => void): void {
+  defer(task: () => void): void {
     this.#tasks.add(task);
     if (this.#scheduled || this.#closed) return;
     this.#scheduled = true;

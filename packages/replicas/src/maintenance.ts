@@ -5,7 +5,7 @@
 import { messageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { Offset } from '@relevo/base/ids';
-import { stretched } from '@relevo/base/local-health';
+import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import { degradedBrokers } from '@relevo/controller/brokers/degradation';
@@ -14,27 +14,27 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { replicationFactorOf } from '@relevo/controller/moves/moves';
 import { storedPartition } from '@relevo/controller/metadata/partition-image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
-import type { WaitNews } from '@relevo/replication/replica-state';
-import type { Appends } from './appends.ts';
+import type { LeaderWaitEvent } from '@relevo/replication/replica-state';
+import type { PartitionAppender } from './appends.ts';
 import type { ExtendedLeases } from './extended-leases.ts';
-import { reviewDisks } from './full-disks.ts';
-import type { FullDisksDeps } from './full-disks.ts';
+import { updateDiskShortage } from './full-disks.ts';
+import type { DiskShortageDeps } from './full-disks.ts';
 import type { BackgroundWork } from './quiescence.ts';
 import type { IsrProposals } from './replication/isr-proposals.ts';
 import type { Partition } from './partition.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
 import type { PartitionTable } from './partition-table.ts';
 import type { RecordDeletions } from './cleanup/record-deletions.ts';
-import type { Reconciler } from './reconciler.ts';
-import type { Repairs } from './integrity/repairs.ts';
-import { warnOfWait } from './integrity/advice.ts';
+import type { ReplicaReconciler } from './reconciler.ts';
+import type { LogRepairs } from './integrity/repairs.ts';
+import { warnOfWaitForOfflineReplicas } from './integrity/advice.ts';
 import type { ReplicaReports } from './integrity/replica-reports.ts';
 import type { Retention } from './cleanup/retention.ts';
-import { TurnPace } from './turn-pace.ts';
+import { TimeSlicer } from './turn-pace.ts';
 
 /** A sync or read that takes longer than this counts as hanging, and another replica should lead. */
 const SYNC_HANGS_MS = 3_000;
-export const TICK_MS = 500;
+export const MAINTENANCE_INTERVAL_MS = 500;
 /** Rate limit for the periodic checks of replicas, so that thousands of them do not slow down a failover. */
 const VISITS_PER_MS = 25;
 export const CHECKPOINT_INTERVAL_MS = 5_000;
@@ -63,20 +63,20 @@ const SLOW_WRITE_MS = 250;
 /** For how long checkpoints and journal flushes may be postponed while the disk is slow but still responds. */
 const PUT_OFF_MS_MAX = 30_000;
 
-export interface MaintenanceDeps extends LocalHealthDeps, FullDisksDeps {
+export interface ReplicaMaintenanceDeps extends LocalHealthDeps, DiskShortageDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
   readonly metrics: PartitionMetrics;
   readonly directory: LogDirectory;
   readonly table: PartitionTable;
-  readonly appends: Appends;
+  readonly appends: PartitionAppender;
   readonly extendedLeases: ExtendedLeases;
   readonly deletions: RecordDeletions;
   readonly proposals: IsrProposals;
-  readonly repairs: Repairs;
+  readonly repairs: LogRepairs;
   readonly reports: ReplicaReports;
-  readonly reconciler: Reconciler;
+  readonly reconciler: ReplicaReconciler;
   readonly image: () => ClusterImage;
   readonly retention: Retention;
   readonly reviewIsr: (partition: Partition) => void;
@@ -88,8 +88,8 @@ export interface MaintenanceDeps extends LocalHealthDeps, FullDisksDeps {
   readonly quietMs: number;
 }
 
-export class Maintenance implements BackgroundWork {
-  readonly #deps: MaintenanceDeps;
+export class ReplicaMaintenance implements BackgroundWork {
+  readonly #deps: ReplicaMaintenanceDeps;
   /**
    * The back-off for each damaged replica: the earliest time at which it may again be rebuilt from
    * the leader, and the current pause between such attempts.
@@ -98,15 +98,15 @@ export class Maintenance implements BackgroundWork {
     string,
     { readonly pauseMs: number; readonly notBeforeMs: number }
   >();
-  readonly #pace: TurnPace;
+  readonly #pace: TimeSlicer;
   /** The progress of each running check of a log's files, and when it last advanced. Detects a hanging disk. */
   #checks = new Map<Partition, { readonly progress: number; readonly sinceMs: number }>();
   #timers: TimerHandle[] = [];
   #closed = false;
 
-  constructor(deps: MaintenanceDeps) {
+  constructor(deps: ReplicaMaintenanceDeps) {
     this.#deps = deps;
-    this.#pace = new TurnPace(deps);
+    this.#pace = new TimeSlicer(deps);
     const count = (matches: (partition: Partition) => boolean) => (): number =>
       [...deps.table.values()].filter(matches).length;
     deps.metrics.measureLeaders({
@@ -117,7 +117,8 @@ export class Maintenance implements BackgroundWork {
 
   start(): void {
     const { quietMs, table } = this.#deps;
-    const tickMs = (): number => Math.max(TICK_MS, table.active().size / VISITS_PER_MS);
+    const tickMs = (): number =>
+      Math.max(MAINTENANCE_INTERVAL_MS, table.active().size / VISITS_PER_MS);
     this.#every(tickMs, () => this.#tick());
     // A replica is suspended after being idle for `quietMs`, but only once its high watermark is
     // checkpointed. So write checkpoints more often if `quietMs` is short.
@@ -191,10 +192,10 @@ export class Maintenance implements BackgroundWork {
     const counts = { underMinIsr: 0, offline: 0, damaged: 0 };
     let lag = 0;
     const hasDegraded = degradedBrokers(this.#deps.image()).length > 0;
-    const waits: Record<WaitNews, string[]> = { extended: [], over: [] };
+    const waits: Record<LeaderWaitEvent, string[]> = { extended: [], over: [] };
     for (const partition of table.active()) {
       this.#deps.repairs.review(partition);
-      if (partition.isDamagedInPart) counts.damaged += 1;
+      if (partition.isPartlyDamaged) counts.damaged += 1;
       if (partition.failure !== undefined) {
         counts.offline += 1;
         this.#handleFailed(partition, nowMs);
@@ -205,13 +206,13 @@ export class Maintenance implements BackgroundWork {
       const role = partition.leader;
       if (role === undefined) continue;
       const { replica } = role;
-      const news = partition.state.takeNews(nowMs);
+      const news = partition.state.takeWaitEvent(nowMs);
       if (news !== undefined) waits[news].push(partition.name);
       lag = Math.max(lag, replica.logEndOffset - replica.highWatermark);
       const isSmall = replica.isr.length < replica.replicas.length;
       if (!replica.hasEnoughInSync) counts.underMinIsr += 1;
-      const isFull = reviewDisks(partition, role, nowMs, this.#deps);
-      const hangs = partition.syncAgeMs(nowMs) > stretched(this.#deps, SYNC_HANGS_MS);
+      const isFull = updateDiskShortage(partition, role, nowMs, this.#deps);
+      const hangs = partition.syncAgeMs(nowMs) > stretchedTimeoutMs(this.#deps, SYNC_HANGS_MS);
       if ((isFull || hangs) && replica.isDispensable) {
         this.#resign(partition, isFull ? 'the disk is full' : 'a sync of the log hangs');
       } else if (this.#deps.repairs.isSlow(partition, nowMs) && replica.isDispensable) {
@@ -221,9 +222,9 @@ export class Maintenance implements BackgroundWork {
       if (isSmall || hasDegraded || nowMs >= replica.nextDeadlineMs()) reviewIsr(partition);
     }
     for (const news of ['extended', 'over'] as const)
-      warnOfWait(this.#deps.logger, news, waits[news]);
+      warnOfWaitForOfflineReplicas(this.#deps.logger, news, waits[news]);
     metrics.partitions.set(table.size);
-    metrics.awake.set(table.active().size + table.resting().size);
+    metrics.awake.set(table.active().size + table.inactive().size);
     metrics.underMinIsr.set(counts.underMinIsr);
     metrics.offline.set(counts.offline);
     metrics.damaged.set(counts.damaged);
@@ -231,7 +232,7 @@ export class Maintenance implements BackgroundWork {
     metrics.diskFree.set(directory.space.freeBytes);
     metrics.diskReserve.set(directory.space.reserveBytes);
     metrics.watermarkLag.set(lag);
-    this.#reviewChecks(nowMs);
+    this.#resignIfReadsHang(nowMs);
     this.#deps.reviewQuiescence(nowMs);
   }
 
@@ -240,9 +241,9 @@ export class Maintenance implements BackgroundWork {
    * again, its files are read to verify them. That involves no fsync, so the timeout for hanging
    * fsyncs would not detect a stuck disk there.
    */
-  #reviewChecks(nowMs: number): void {
+  #resignIfReadsHang(nowMs: number): void {
     const { table, image } = this.#deps;
-    const limitMs = stretched(this.#deps, SYNC_HANGS_MS);
+    const limitMs = stretchedTimeoutMs(this.#deps, SYNC_HANGS_MS);
     const before = this.#checks;
     this.#checks = new Map();
     let hangs = false;
@@ -319,8 +320,8 @@ export class Maintenance implements BackgroundWork {
     const { directory, reconciler, table, logger } = this.#deps;
     const { name, topicId } = partition;
     try {
-      partition.forget();
-      await directory.drop(name);
+      partition.detachLog();
+      await directory.closeOffline(name);
       if (this.#closed || table.find(partition.topicId, partition.number) !== partition) return;
       reconciler.setAside(name, topicId, 'its log has failed; it is copied again from the leader');
       reconciler.reopen(partition);
@@ -338,7 +339,7 @@ export class Maintenance implements BackgroundWork {
     const moved = this.#deps.table.awake().filter(needsCheckpoint);
     const changed = watermarksOf(moved);
     const { directory, logger } = this.#deps;
-    if (changed.size === 0 && !directory.mustWrite) return;
+    if (changed.size === 0 && !directory.hasUnwrittenFailures) return;
     directory.checkpoint(changed, this.#pace).then(
       () => {
         for (const each of moved) each.checkpointed = changed.get(each.name);

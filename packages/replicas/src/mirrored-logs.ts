@@ -30,7 +30,7 @@ export function checkWritable(
  * Appends consecutive batches from a mirror's source, and sends them to the followers. If the disk
  * has room for only the first batches, the followers still get those.
  */
-export function appendRun(
+export function appendMirroredBatches(
   partition: Partition,
   role: LeaderRole,
   run: Uint8Array,

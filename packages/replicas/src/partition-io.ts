@@ -1,5 +1,5 @@
 /** The protocol-independent interface through which the rest of the broker writes, reads and watches partitions. */
-import type { Loading } from '@relevo/archive/loading';
+import type { PendingLoad } from '@relevo/archive/loading';
 import type { ApiError, ErrorCode } from '@relevo/base/errors';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
 import type { TryAllocate } from '@relevo/base/ports';
@@ -11,8 +11,8 @@ import type {
   ReportFloorsRequest,
   ReportFloorsResponse,
 } from '@relevo/rpc/gen/cluster/group-floors';
-import type { SkippedEmpty } from './empty-batches.ts';
-import type { CacheClient, ReadCache } from './reading/read-cache.ts';
+import type { EmptyBatchPolicy } from './empty-batches.ts';
+import type { ReadCacheClient, ReadCache } from './reading/read-cache.ts';
 
 /** Names a partition. It may come from a client, so the partition may not exist. */
 export interface PartitionAddress {
@@ -24,7 +24,7 @@ export interface PartitionAddress {
  * A partition that this broker holds. It is the same object for as long as the broker holds the
  * partition, so it can be a Map key.
  */
-export interface HeldPartition {
+export interface HostedPartition {
   readonly topicId: Uuid;
   readonly topic: string;
   readonly number: number;
@@ -39,8 +39,8 @@ export interface HeldPartition {
 }
 
 /** A snapshot of the state of a partition that this broker leads. */
-export interface LedPartition {
-  readonly held: HeldPartition;
+export interface LeaderPartitionState {
+  readonly held: HostedPartition;
   readonly leaderEpoch: LeaderEpoch;
   readonly logStartOffset: Offset;
   /** The first offset on the disk. Records below it are only in the object store. */
@@ -72,12 +72,15 @@ export interface LedPartition {
    */
   readonly batchBytesMax: number;
   /** Set while full disks, here or on followers, keep the partition from being written. */
-  readonly shortage?: Shortage | undefined;
+  readonly shortage?: DiskShortage | undefined;
 }
 
-export type FollowedPartition = Pick<LedPartition, 'held' | 'highWatermark' | 'lastStableOffset'>;
+export type FollowerPartitionState = Pick<
+  LeaderPartitionState,
+  'held' | 'highWatermark' | 'lastStableOffset'
+>;
 
-export interface Shortage {
+export interface DiskShortage {
   /** When full disks began to block writes, on the monotonic clock. */
   readonly sinceMs: number;
   /** Which disks are full, and what to do. */
@@ -215,7 +218,7 @@ export interface TransactionMarker {
   readonly transactionVersion: number;
 }
 
-export interface Appended {
+export interface AppendSuccess {
   readonly kind: 'appended';
   readonly baseOffset: Offset;
   /** The leader epoch under which the batch was written; for a duplicate, that of the original. */
@@ -248,10 +251,10 @@ export interface AppendRefusal extends Refusal {
   readonly recordErrors?: readonly RecordError[];
 }
 
-export type AppendOutcome = Appended | AppendRefusal;
+export type AppendOutcome = AppendSuccess | AppendRefusal;
 
 /** How far a client reads: to the last stable offset (read_committed), or to the high watermark. */
-export type ReadEnd = 'stable' | 'committed';
+export type ReadIsolation = 'stable' | 'committed';
 
 /** The location of a client, used to choose a nearby follower for it to read from (KIP-392). */
 export interface ClientZone {
@@ -283,23 +286,23 @@ export interface ReadOptions {
    * load their state, and wait until it is committed. `stable`: only below the last stable offset,
    * for read_committed. Default: committed.
    */
-  readonly upTo?: ReadEnd | 'logEnd';
+  readonly upTo?: ReadIsolation | 'logEnd';
   /** Omits batches whose records were all removed by compaction. By default, such batches are returned. */
-  readonly skipsEmpty?: SkippedEmpty | undefined;
+  readonly skipsEmpty?: EmptyBatchPolicy | undefined;
   /**
    * Allocates the buffer to read into, and may be called more than once. If it returns undefined,
    * the result has the high watermark and other offsets, but no batches. Default: a new buffer.
    */
   readonly allocate?: TryAllocate;
   /** Reads the local log through a cache. Default: the log's file is read. */
-  readonly through?: CacheClient & { readonly cache: ReadCache };
+  readonly through?: ReadCacheClient & { readonly cache: ReadCache };
   /** If false, a read that needs the object store returns at once, with `loading`. Default: true. */
   readonly waitsForStore?: boolean;
 }
 
-export interface ReadRecords {
+export interface ReadSuccess {
   readonly kind: 'records';
-  readonly held: HeldPartition;
+  readonly held: HostedPartition;
   /** Whole batches as stored on disk. The first may start before the requested offset. */
   readonly batches: Uint8Array;
   /** The high watermark at the start of the read. */
@@ -313,11 +316,11 @@ export interface ReadRecords {
   /**
    * Set if the read returned no batches because they are still being loaded from the object store.
    */
-  readonly loading?: Loading;
+  readonly loading?: PendingLoad;
 }
 
 /** The result of a fetch whose client has read records that were since truncated from the log. */
-export interface Diverging {
+export interface DivergingRead {
   readonly kind: 'diverging';
   /**
    * The last leader epoch that the client's records share with this log, and its end offset here.
@@ -336,7 +339,7 @@ export interface ReadRefusal extends Refusal {
   readonly awaitsFailover?: true;
 }
 
-export type ReadOutcome = ReadRecords | Diverging | ReadRefusal;
+export type ReadOutcome = ReadSuccess | DivergingRead | ReadRefusal;
 
 /** The common fields of offset and leader epoch lookups. */
 export interface LogQuery extends PartitionAddress {
@@ -366,7 +369,7 @@ export interface OffsetQuery extends LogQuery {
     | 'earliestPending'
     | number;
   /** Whether the lookup ends at the last stable offset (`stable`) or, by default, at the high watermark. */
-  readonly upTo?: ReadEnd;
+  readonly upTo?: ReadIsolation;
 }
 
 export interface FoundOffset extends Found {
@@ -427,7 +430,7 @@ export interface TransactionStart {
 
 /** A transaction without a marker, in a partition that this broker leads. */
 export interface OpenTransaction extends KnownProducer {
-  readonly held: HeldPartition;
+  readonly held: HostedPartition;
   readonly transaction: TransactionStart;
 }
 
@@ -441,13 +444,13 @@ export type DeletionOutcome = RecordsDeleted | ReadRefusal;
 
 export interface PartitionWatcher {
   /** This broker now leads the partition, under that epoch. */
-  led?(partition: HeldPartition, leaderEpoch: LeaderEpoch): void;
+  led?(partition: HostedPartition, leaderEpoch: LeaderEpoch): void;
   /**
    * Called when the high watermark has advanced by `bytes` bytes of batches. The last stable offset
    * needs no callback of its own: read_committed consumers get new records only at these times too.
    */
   committed?(
-    partition: HeldPartition,
+    partition: HostedPartition,
     highWatermark: Offset,
     bytes: number,
     lastStableOffset: Offset,
@@ -456,14 +459,14 @@ export interface PartitionWatcher {
    * This broker no longer leads the partition: another broker does, the log has failed, or the
    * topic was deleted. Pending appends were refused before this call.
    */
-  lost?(partition: HeldPartition): void;
+  lost?(partition: HostedPartition): void;
   /**
    * Like `committed`, but called when the high watermark of a follower that serves clients
    * advances.
    */
   readonly followerCommitted?: PartitionWatcher['committed'];
   /** Called when fetches waiting at a follower must be retried: it may have new records, or no longer serve them. */
-  followerChanged?(partition: HeldPartition): void;
+  followerChanged?(partition: HostedPartition): void;
 }
 
 /**
@@ -519,16 +522,16 @@ export interface PartitionIo {
   untilCertain(): Promise<void>;
 
   /** Returns the partition's current state, or undefined if this broker does not lead it. */
-  led(at: PartitionAddress): LedPartition | undefined;
+  led(at: PartitionAddress): LeaderPartitionState | undefined;
 
   /**
    * Returns the partition's offsets if this broker follows it and may serve clients, else
    * undefined.
    */
-  followed(at: PartitionAddress): FollowedPartition | undefined;
+  followed(at: PartitionAddress): FollowerPartitionState | undefined;
 
   /** Returns the state of a partition led here, even of a soft-deleted topic, which still takes transaction markers. */
-  ledForMarkers(at: PartitionAddress): LedPartition | undefined;
+  ledForMarkers(at: PartitionAddress): LeaderPartitionState | undefined;
 
   /**
    * Appends one record batch. The broker owns `batch` from now on and writes offset and epoch into

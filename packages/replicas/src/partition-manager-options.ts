@@ -1,5 +1,5 @@
 /** The options and dependencies of `PartitionManager`, which runs a broker's replicas. */
-import type { Objects } from '@relevo/archive/objects';
+import type { ArchiveObjects } from '@relevo/archive/objects';
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
@@ -13,16 +13,16 @@ import type {
   ReportReplicasResponse,
 } from '@relevo/rpc/gen/cluster/controller';
 import type { ArchiveOptions } from './archive/archive-parts.ts';
-import type { PointerCommitsDeps } from './archive/pointer-commits.ts';
-import type { CleanerOptions } from './cleanup/cleaner.ts';
-import type { EraserOptions } from './cleanup/eraser.ts';
+import type { ArchivePointerCommitsDeps } from './archive/pointer-commits.ts';
+import type { LogCleanerOptions } from './cleanup/cleaner.ts';
+import type { DeletedRecordEraserOptions } from './cleanup/eraser.ts';
 import type { AlterPartitions } from './replication/isr-proposals.ts';
-import type { Lease } from './lease.ts';
-import type { ScrubberOptions } from './integrity/scrubber.ts';
+import type { BrokerLease } from './lease.ts';
+import type { LogScrubberOptions } from './integrity/scrubber.ts';
 
-export interface PartitionManagerDeps extends Ports, PointerCommitsDeps {
+export interface PartitionManagerDeps extends Ports, ArchivePointerCommitsDeps {
   readonly expiry: ExpiryClock;
-  readonly objects: Objects;
+  readonly objects: ArchiveObjects;
   readonly codecs: CompressionCodecs;
   /** The broker's data directory. The caller opens and closes it. */
   readonly directory: LogDirectory;
@@ -37,7 +37,7 @@ export interface PartitionManagerDeps extends Ports, PointerCommitsDeps {
   /** This broker's epoch; undefined until the running process has registered with the controller. */
   readonly brokerEpoch: () => BrokerEpoch | undefined;
   /** Valid while the controller has answered a heartbeat within the session timeout. */
-  readonly lease: Lease;
+  readonly lease: BrokerLease;
   /** Called with the duration of a successful sync of a log, which shows that the disk works. */
   readonly synced: (tookMs: number) => void;
   /** Makes an asynchronous test write, and returns its duration. By default, the disk is assumed to be fast. */
@@ -69,10 +69,10 @@ export interface PartitionManagerOptions {
    * (`deleted.topic.directory.retention.ms`).
    */
   readonly strayDelayMs: number;
-  readonly scrub: ScrubberOptions;
-  readonly clean: CleanerOptions;
+  readonly scrub: LogScrubberOptions;
+  readonly clean: LogCleanerOptions;
   /** Options for erasing deleted records from the disk within a deadline. Default: no deadline. */
-  readonly erase?: EraserOptions;
+  readonly erase?: DeletedRecordEraserOptions;
   readonly archive: ArchiveOptions;
   /** `metrics.topics.max`. */
   readonly topicMetricsMax: number;

@@ -20,9 +20,9 @@ import type {
   DeletionOutcome,
   EpochOutcome,
   EpochQuery,
-  FollowedPartition,
+  FollowerPartitionState,
   KnownProducer,
-  LedPartition,
+  LeaderPartitionState,
   MirroredLogs,
   OffsetOutcome,
   OffsetQuery,
@@ -38,7 +38,7 @@ import type {
 } from './partition-io.ts';
 import { openTransactions } from './known-producers.ts';
 import { logSizes } from './log-sizes.ts';
-import type { TopicLogs } from './log-sizes.ts';
+import type { TopicLogSizes } from './log-sizes.ts';
 import type { PartitionTable } from './partition-table.ts';
 import type { ReceiptChecks } from './integrity/receipt-checks.ts';
 import type { RecoveryProgress } from './integrity/recoveries.ts';
@@ -155,16 +155,16 @@ export class PartitionManager implements PartitionIo {
     return this.#deps.lease.untilCertain();
   }
 
-  led(at: PartitionAddress): LedPartition | undefined {
+  led(at: PartitionAddress): LeaderPartitionState | undefined {
     const led = this.#parts.queries.led(at);
     return led?.held.isHidden === true ? undefined : led;
   }
 
-  followed(at: PartitionAddress): FollowedPartition | undefined {
+  followed(at: PartitionAddress): FollowerPartitionState | undefined {
     return this.#parts.queries.followed(at);
   }
 
-  ledForMarkers(at: PartitionAddress): LedPartition | undefined {
+  ledForMarkers(at: PartitionAddress): LeaderPartitionState | undefined {
     return this.#parts.queries.led(at);
   }
 
@@ -250,7 +250,7 @@ export class PartitionManager implements PartitionIo {
       following,
       offline,
       damaged: [...this.#parts.table.active()]
-        .filter(({ isDamagedInPart }) => isDamagedInPart)
+        .filter(({ isPartlyDamaged: isDamagedInPart }) => isDamagedInPart)
         .map((each) => ({ partition: each.name, reason: this.#parts.repairs.describe(each) })),
       repairedSegments: this.#parts.repairs.repaired,
       stray: this.#parts.reconciler.stray,
@@ -263,7 +263,7 @@ export class PartitionManager implements PartitionIo {
   }
 
   /** The sizes of the logs of these topics, or of all topics if the set is empty. */
-  logSizes(topics: ReadonlySet<string>): readonly TopicLogs[] {
+  logSizes(topics: ReadonlySet<string>): readonly TopicLogSizes[] {
     return logSizes(this.#parts.table, topics, (partition) =>
       this.#parts.retention.kept(partition),
     );

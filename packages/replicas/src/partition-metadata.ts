@@ -8,7 +8,7 @@ import type { ArchivePointer } from '@relevo/controller/parts/archive';
 import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import { isTiered } from '@relevo/controller/archive/tiering';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import { labelOf, lastRestoreOf } from '@relevo/controller/metadata/topic-image';
+import { topicLabelOf, lastRestoreOf } from '@relevo/controller/metadata/topic-image';
 
 export interface PartitionMetadataDeps {
   readonly image: () => ClusterImage;
@@ -38,7 +38,7 @@ export class PartitionMetadata {
   }
 
   topicChanged(topic: StoredTopic): void {
-    this.topic = labelOf(topic);
+    this.topic = topicLabelOf(topic);
     this.isHidden = topic.deletion !== undefined;
     this.restoredAfterEpoch = lastRestoreOf(topic)?.[this.number];
   }

@@ -5,9 +5,9 @@ export class PartitionTable {
   readonly #byTopic = new Map<string, (Partition | undefined)[]>();
   readonly #all = new Set<Partition>();
   readonly #active = new Set<Partition>();
-  readonly #resting = new Set<Partition>();
+  readonly #inactive = new Set<Partition>();
   /** The replicas that have become idle or were removed since the last `takeChanged`. */
-  readonly #left = new Set<Partition>();
+  readonly #deactivated = new Set<Partition>();
 
   get size(): number {
     return this.#all.size;
@@ -24,30 +24,30 @@ export class PartitionTable {
   }
 
   /** The idle replicas that background work such as retention still visits, the longest idle first. */
-  resting(): ReadonlySet<Partition> {
-    return this.#resting;
+  inactive(): ReadonlySet<Partition> {
+    return this.#inactive;
   }
 
   /** All replicas except those that are suspended because they have long been idle. */
   awake(): Partition[] {
-    return [...this.#active, ...this.#resting];
+    return [...this.#active, ...this.#inactive];
   }
 
   /** The replicas that may have changed since the last call, including removed ones. */
   takeChanged(): Partition[] {
-    const changed = [...this.#left, ...this.#active];
-    this.#left.clear();
+    const changed = [...this.#deactivated, ...this.#active];
+    this.#deactivated.clear();
     return changed;
   }
 
   activityChanged(partition: Partition): void {
     const activity = this.#all.has(partition) ? partition.activity : 'quiet';
-    this.#resting.delete(partition);
+    this.#inactive.delete(partition);
     if (activity === 'active') this.#active.add(partition);
     else {
       this.#active.delete(partition);
-      this.#left.add(partition);
-      if (activity === 'resting') this.#resting.add(partition);
+      this.#deactivated.add(partition);
+      if (activity === 'resting') this.#inactive.add(partition);
     }
   }
 

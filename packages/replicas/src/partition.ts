@@ -7,7 +7,7 @@
  * class reports events to it, and carries out its decisions.
  */
 import { AssertionError, assert } from '@relevo/base/assert';
-import type { DistanceDeps } from '@relevo/base/distance';
+import type { ConnectLatencyDeps } from '@relevo/base/distance';
 import type { ErrorCode } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
@@ -15,30 +15,30 @@ import type { RackRule } from '@relevo/base/in-sync';
 import type { Clock, Logger } from '@relevo/base/ports';
 import type { PartitionImage, StoredTopic } from '@relevo/controller/image';
 import { isNewReplica, minInSyncOf } from '@relevo/controller/moves/moves';
-import { rewindFloorOf } from '@relevo/controller/parts/mirrors';
+import { earliestRewindOffsetOf } from '@relevo/controller/parts/mirrors';
 import { rackPolicyOf } from '@relevo/controller/topics/racks';
 import { rewindsOf } from '@relevo/controller/mirrors/rewinds';
 import type { PartitionRewind } from '@relevo/controller/mirrors/rewinds';
-import { labelOf } from '@relevo/controller/metadata/topic-image';
+import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { ClientLatency } from '@relevo/replication/client-latency';
-import type { EpochEnd, EpochHistory, StatedPosition } from '@relevo/replication/divergence';
+import type { EpochEnd, EpochHistory, ReportedPosition } from '@relevo/replication/divergence';
 import { FollowerReplica } from '@relevo/replication/follower-replica';
 import { LeaderReplica } from '@relevo/replication/leader-replica';
 import type { LeaderReplicaOptions, PartitionState } from '@relevo/replication/leader-replica';
 import { ReplicaState } from '@relevo/replication/replica-state';
 import type {
   FollowerEnd,
-  Report,
-  Situation,
+  ReplicaStatusReport,
+  PartitionSituation,
   SubscriptionEffect,
 } from '@relevo/replication/replica-state';
 import { LeaderRole } from './leader-role.ts';
-import type { HeldPartition } from './partition-io.ts';
-import { adviceFor } from './integrity/advice.ts';
-import type { SyncRounds } from './sync-rounds.ts';
+import type { HostedPartition } from './partition-io.ts';
+import { offlineReplicaAdvice } from './integrity/advice.ts';
+import type { FsyncScheduler } from './sync-rounds.ts';
 import type { TopicTraffic } from './topic-traffic.ts';
 import { PartitionMetadata } from './partition-metadata.ts';
 import type { PartitionMetadataDeps } from './partition-metadata.ts';
@@ -71,10 +71,10 @@ export interface PartitionEvents {
   activityChanged(partition: Partition): void;
 }
 
-export interface PartitionDeps extends PartitionMetadataDeps, DistanceDeps {
+export interface PartitionDeps extends PartitionMetadataDeps, ConnectLatencyDeps {
   readonly clock: Clock;
   readonly latency: ClientLatency;
-  readonly syncRounds: SyncRounds;
+  readonly syncRounds: FsyncScheduler;
   readonly logger: Logger;
   readonly trafficOf: (topicId: Uuid, topic: string) => TopicTraffic;
   readonly events: PartitionEvents;
@@ -95,7 +95,7 @@ const ZERO = 0 as Offset;
 
 export class Partition
   extends PartitionMetadata
-  implements HeldPartition, EpochHistory, StatedPosition
+  implements HostedPartition, EpochHistory, ReportedPosition
 {
   readonly traffic: TopicTraffic;
   readonly state: ReplicaState;
@@ -103,7 +103,7 @@ export class Partition
   idleSinceMs: number | undefined;
   /** The high watermark in the last checkpoint of the data directory. */
   checkpointed: Offset | undefined;
-  /** When the log's running sync began. Only `SyncRounds` sets it. */
+  /** When the log's running sync began. Only `FsyncScheduler` sets it. */
   syncingSinceMs: number | undefined;
   readonly #deps: PartitionDeps;
   #activity: Activity = 'quiet';
@@ -117,7 +117,7 @@ export class Partition
   constructor(topic: StoredTopic, number: number, deps: PartitionDeps) {
     super(topic, number, deps);
     this.#deps = deps;
-    this.traffic = deps.trafficOf(topic.id, labelOf(topic));
+    this.traffic = deps.trafficOf(topic.id, topicLabelOf(topic));
     this.state = new ReplicaState(deps.leaderOptions.localId, deps);
   }
 
@@ -135,7 +135,7 @@ export class Partition
    * Part of the log is damaged, but the replica stays in use: it is being repaired, or no other
    * replica can replace it.
    */
-  get isDamagedInPart(): boolean {
+  get isPartlyDamaged(): boolean {
     return this.failure === undefined && this.#log?.damage !== undefined;
   }
   get isOpen(): boolean {
@@ -161,14 +161,14 @@ export class Partition
     return Math.min(stable, this.#highWatermark) as Offset;
   }
   /** The truncations that a mirror has ordered in the cluster metadata, and that this log has yet to apply. */
-  get dueRewinds(): PartitionRewind[] {
+  get pendingRewinds(): PartitionRewind[] {
     const all = rewindsOf(this.#deps.image().storedTopics.get(this.topicId), this.number);
     return all.filter(({ afterEpoch }) => afterEpoch > this.log.rewind.obeyedEpoch);
   }
   /** The offset from which a cluster failover may truncate this mirrored log. Compaction and uploads stop there. */
   get rewindFloor(): number {
-    if (this.dueRewinds.length > 0) return 0;
-    return rewindFloorOf(this.#deps.image(), this.topicId, this.number);
+    if (this.pendingRewinds.length > 0) return 0;
+    return earliestRewindOffsetOf(this.#deps.image(), this.topicId, this.number);
   }
   /**
    * The log start for clients. The records from here to `localLogStartOffset` are only in the
@@ -218,13 +218,13 @@ export class Partition
   }
 
   /** Whether the replica is healthy and idle, with no uncommitted records, open transactions or pending work. */
-  get isAtRest(): boolean {
+  get hasNoPendingWork(): boolean {
     const log = this.#log;
     if (log?.state !== 'online' || log.damage !== undefined || !this.state.mayLead) return false;
     if (this.lastStableOffset < log.logEndOffset || log.transactions.open.size > 0) return false;
     if (log.checkProgress !== undefined || this.report() !== undefined) return false;
-    if (this.#leader !== undefined) return this.state.isVerified && this.#leader.isAtRest;
-    return this.#follower?.replica.hasAnswer === true;
+    if (this.#leader !== undefined) return this.state.isVerified && this.#leader.hasNoPendingWork;
+    return this.#follower?.replica.isSubscribed === true;
   }
 
   /** Marks the replica as active, so that periodic checks include it. Call it on any event, such as an append. */
@@ -233,7 +233,7 @@ export class Partition
     if (this.#log !== undefined || this.failure !== undefined) this.#setActivity('active');
   }
 
-  rest(): void {
+  markInactive(): void {
     this.#setActivity('resting');
   }
 
@@ -286,14 +286,14 @@ export class Partition
    * just changed.
    */
   reconciled(): boolean {
-    const situation = this.state.mayLead ? undefined : this.situation();
+    const situation = this.state.mayLead ? undefined : this.replicationContext();
     return situation !== undefined && this.state.reconciled(situation);
   }
 
   /** Returns the change in this replica's health, such as going offline, to report to the controller, if any. */
-  report(): Report | undefined {
+  report(): ReplicaStatusReport | undefined {
     if (this.state.mayLead && this.placement?.offline.length === 0) return undefined;
-    const situation = this.situation();
+    const situation = this.replicationContext();
     return situation && this.state.report(situation);
   }
 
@@ -401,7 +401,7 @@ export class Partition
     logger.error('a replica is offline', {
       partition: this.name,
       reason,
-      do: advice ?? adviceFor(this.name, this.placement, leaderOptions.localId, cause),
+      do: advice ?? offlineReplicaAdvice(this.name, this.placement, leaderOptions.localId, cause),
     });
     this.#deps.events.failed(this);
     this.#deps.events.roleChanged(this);
@@ -416,7 +416,7 @@ export class Partition
    * Ends the replica's role, and detaches and returns its log. It is called when the partition is
    * gone from this broker, or its log is to be replaced.
    */
-  forget(): PartitionLog | undefined {
+  detachLog(): PartitionLog | undefined {
     this.becomeIdle();
     const log = this.#log;
     this.#log = undefined;
@@ -458,7 +458,7 @@ export class Partition
    * replica has already stopped leading.
    */
   followerSubscribes(follower: BrokerId, position: FollowerEnd): SubscriptionEffect['kind'] {
-    const uncleanAllowed = this.situation()?.uncleanAllowed === true;
+    const uncleanAllowed = this.replicationContext()?.uncleanAllowed === true;
     const nowMs = this.#deps.clock.monotonicMs();
     const effect = this.state.followerSubscribes(follower, position, uncleanAllowed, nowMs);
     if (effect.kind !== 'resign') return effect.kind;
@@ -498,8 +498,8 @@ export class Partition
     this.#highWatermark = role.replica.highWatermark;
     this.log.transactions.noteHighWatermark(this.#highWatermark);
     this.#deps.events.followerMoved(this);
-    if (!role.replica.hasAnswer) return;
-    this.state.followed(role.replica.isConfirmed);
+    if (!role.replica.isSubscribed) return;
+    this.state.onSubscriptionAccepted(role.replica.isConfirmed);
     if (!this.state.mayLead && role.replica.progress === 'caughtUp')
       this.#deps.events.caughtUp(this);
   }
@@ -557,7 +557,7 @@ export class Partition
   }
 
   /** Returns the partition's assignment, settings and catch-up progress. Undefined if it was deleted. */
-  situation(): Situation | undefined {
+  replicationContext(): PartitionSituation | undefined {
     const image = this.#deps.image();
     const topic = image.storedTopics.get(this.topicId);
     const placement = topic?.partitions[this.number];
@@ -590,7 +590,7 @@ function endOfRecords({
   epochEntries,
   localLogStartOffset,
   logEndOffset,
-}: PartitionLog): StatedPosition {
+}: PartitionLog): ReportedPosition {
   const last = epochEntries.findLast(({ startOffset }) => startOffset < logEndOffset);
   const isEmpty = logEndOffset === localLogStartOffset;
   return {

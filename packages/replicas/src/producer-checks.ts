@@ -3,7 +3,7 @@
  * `decideBatch`, from the object store if needed, and then accepts the batch or throws. Errors that
  * follow from the log alone, such as a sequence gap, are thrown by the log at the append.
  */
-import { Loading } from '@relevo/archive/loading';
+import { PendingLoad } from '@relevo/archive/loading';
 import { ApiError } from '@relevo/base/errors';
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
 import type { LeaderEpoch } from '@relevo/base/ids';
@@ -12,8 +12,8 @@ import type { Clock } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import {
   isProducerIdIssued,
-  restoreFence,
-  serialOf,
+  preRestoreProducerError,
+  producerIdCounterOf,
 } from '@relevo/controller/cluster/producer-id-commands';
 import { LogError } from '@relevo/log/files/log-error';
 import { decideBatch } from '@relevo/log/producers/batch-decision';
@@ -23,7 +23,7 @@ import type { RemoteReads } from './archive/remote-reads.ts';
 import { SDK_PRODUCER } from './partition-io.ts';
 import type { ProducerRules } from './partition-io.ts';
 import type { Partition } from './partition.ts';
-import { ReturningProducers } from './returning-producers.ts';
+import { ExpiredProducerRetries } from './returning-producers.ts';
 
 export interface ProducerChecksDeps {
   readonly clock: Clock;
@@ -33,7 +33,7 @@ export interface ProducerChecksDeps {
 
 export class ProducerChecks {
   readonly #deps: ProducerChecksDeps;
-  readonly #returning = new ReturningProducers();
+  readonly #expiredProducers = new ExpiredProducerRetries();
 
   constructor(deps: ProducerChecksDeps) {
     this.#deps = deps;
@@ -53,7 +53,7 @@ export class ProducerChecks {
       kind: (rules ?? SDK_PRODUCER).kind,
       isIdIssued: isProducerIdIssued(image, header.producerId),
       entry: log.producers.entryOf(header.producerId),
-      isAdmitted: log.producers.isAdmitted(header),
+      isAdmitted: log.producers.skipsSequenceCheck(header),
     };
     const restore = lastEpoch === undefined ? undefined : { lastEpoch, log: partition };
     const decision = decideBatch(header, producer, restore);
@@ -91,26 +91,26 @@ export class ProducerChecks {
       throw new LogError('outOfOrderSequence', message);
     }
     if (decision.kind !== 'new' && decision.kind !== 'resumed') return;
-    const shortage = log.producers.refusal(header);
+    const shortage = log.producers.whyNoRoom(header);
     if (shortage !== undefined) {
       // The SDK and the relay then change their id or epoch, unless the batch may be in the log.
-      if (!rules.keepsSequence && !header.isTransactional && log.producers.mayRepeatShed(header))
+      if (!rules.keepsSequence && !header.isTransactional && log.producers.mayRepeatEvicted(header))
         throw new ApiError('UNKNOWN_PRODUCER_ID', `${name}: ${shortage}`);
       this.expectRetry(partition, leaderEpoch, header, rules);
       throw new ApiError(rules.retryLaterCode ?? 'THROTTLED', `${name}: ${shortage}`);
     }
     if (decision.kind === 'new') {
-      if (rules.keepsSequence) this.#returning.accepted(name, header);
+      if (rules.keepsSequence) this.#expiredProducers.accepted(name, header);
       return;
     }
     const nowMs = this.#deps.clock.monotonicMs();
-    if (baseSequence > 0 && !this.#returning.mayResume(name, leaderEpoch, header, nowMs)) {
+    if (baseSequence > 0 && !this.#expiredProducers.mayResume(name, leaderEpoch, header, nowMs)) {
       const message =
         `${name} does not know producer ${producerId} any more: nothing was written; send the ` +
         'batch again, after all earlier ones';
       throw new ApiError('LEADER_NOT_AVAILABLE', message);
     }
-    log.producers.admit(header);
+    log.producers.skipSequenceCheck(header);
   }
 
   /**
@@ -124,7 +124,7 @@ export class ProducerChecks {
     rules: ProducerRules = SDK_PRODUCER,
   ): void {
     if (!rules.keepsSequence || header.producerId === NO_PRODUCER_ID) return;
-    this.#returning.refused(name, leaderEpoch, header, this.#deps.clock.monotonicMs());
+    this.#expiredProducers.refused(name, leaderEpoch, header, this.#deps.clock.monotonicMs());
   }
 
   /**
@@ -133,7 +133,9 @@ export class ProducerChecks {
    */
   #checkNotFenced(partition: Partition, header: BatchHeader, rules: ProducerRules): void {
     const image = this.#deps.image();
-    const refusal = header.isTransactional ? undefined : restoreFence(image, header.producerId);
+    const refusal = header.isTransactional
+      ? undefined
+      : preRestoreProducerError(image, header.producerId);
     if (refusal === undefined) return;
     // The producer id seems to predate this cluster's restore from a backup. Accept it anyway if
     // the topic was once mirrored from another cluster, because that cluster may have issued the
@@ -153,7 +155,7 @@ export class ProducerChecks {
   #restoreOffset(partition: Partition, lastEpoch: number): number {
     try {
       const end = this.#deps.remote.endOfEpoch(partition, lastEpoch as LeaderEpoch);
-      if (!(end instanceof Loading)) return end.endOffset;
+      if (!(end instanceof PendingLoad)) return end.endOffset;
     } catch (error) {
       if (!(error instanceof StoreError)) throw error;
     }
@@ -165,7 +167,7 @@ export class ProducerChecks {
 function unissuedId(image: ClusterImage, { producerId }: BatchHeader): ApiError {
   // If the producer id is higher than any that this broker knows of, its metadata may just be
   // lagging. So return a retriable error.
-  const isToCome = serialOf(producerId) >= image.nextProducerId;
+  const isToCome = producerIdCounterOf(producerId) >= image.nextProducerId;
   return new ApiError(
     isToCome ? 'LEADER_NOT_AVAILABLE' : 'UNKNOWN_PRODUCER_ID',
     `nothing was written: this broker does not know producer id ${producerId}. Get an id from ` +

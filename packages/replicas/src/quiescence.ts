@@ -6,7 +6,7 @@
  *     active     an append, a message, a change of the     all loops
  *                metadata, damage, or its deadline
  *     resting    one review without those, if nothing      background work: checkpoints, retention,
- *                waits (`Partition.isAtRest`)              compaction, uploads, erasure, scrubbing
+ *                waits (`Partition.hasNoPendingWork`)              compaction, uploads, erasure, scrubbing
  *     quiet      `replica.quiet.ms`, if nothing is due     no loop
  */
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
@@ -32,14 +32,14 @@ export interface BackgroundWork {
   dueInMs(partition: Partition): number;
 }
 
-interface QuiescenceDeps {
+interface IdleReplicaSuspenderDeps {
   readonly clock: Clock;
   readonly expiry: ExpiryClock;
   readonly table: PartitionTable;
 }
 
-export class Quiescence {
-  readonly #deps: QuiescenceDeps;
+export class IdleReplicaSuspender {
+  readonly #deps: IdleReplicaSuspenderDeps;
   readonly #quietMs: number;
   readonly #work: readonly BackgroundWork[];
   readonly #deadlines = new DeadlineQueue<Partition>();
@@ -49,7 +49,7 @@ export class Quiescence {
   /** How far the expiry time was behind the wall clock at the last review. */
   #expiryLagMs = 0;
 
-  constructor(deps: QuiescenceDeps, quietMs: number, work: readonly BackgroundWork[]) {
+  constructor(deps: IdleReplicaSuspenderDeps, quietMs: number, work: readonly BackgroundWork[]) {
     this.#deps = deps;
     this.#quietMs = quietMs;
     this.#work = work;
@@ -68,13 +68,14 @@ export class Quiescence {
     // The expiry time has caught up, so work is due earlier than was computed.
     if (lagMs < this.#expiryLagMs - CLOCK_JUMP_MS) this.#wakeAll();
     this.#expiryLagMs = lagMs;
-    for (let due; (due = this.#deadlines.take(nowMs));) due.wake();
+    for (let due; (due = this.#deadlines.takeExpired(nowMs));) due.wake();
     for (const partition of table.active()) {
-      if (partition.idleSinceMs !== undefined && partition.isAtRest) partition.rest();
+      if (partition.idleSinceMs !== undefined && partition.hasNoPendingWork)
+        partition.markInactive();
       else partition.idleSinceMs = Math.floor(nowMs);
     }
     let attempts = 0;
-    for (const partition of table.resting()) {
+    for (const partition of table.inactive()) {
       const idleMs = nowMs - (partition.idleSinceMs ?? nowMs);
       if (idleMs < this.#quietMs || attempts++ === ATTEMPTS_PER_REVIEW) break;
       this.#tryToQuiesce(partition, nowMs);
@@ -111,7 +112,7 @@ export class Quiescence {
   }
 
   #tryToQuiesce(partition: Partition, nowMs: number): void {
-    if (!partition.isAtRest) return partition.wake();
+    if (!partition.hasNoPendingWork) return partition.wake();
     let dueInMs = Infinity;
     for (const work of this.#work) {
       dueInMs = Math.min(dueInMs, dueInMsOf(work, partition));

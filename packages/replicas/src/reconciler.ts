@@ -46,16 +46,16 @@ import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { LogConfig } from '@relevo/log/files/log-config';
 import { LogError, lacksDescriptors } from '@relevo/log/files/log-error';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import type { StoreLoads } from './archive/store-loads.ts';
+import type { RemoteLogLoader } from './archive/store-loads.ts';
 import { Partition } from './partition.ts';
 import type { PartitionDeps } from './partition.ts';
 import type { PartitionTable } from './partition-table.ts';
-import { Recoveries } from './integrity/recoveries.ts';
+import { LogRecoveryQueue } from './integrity/recoveries.ts';
 import type { RecoveryProgress } from './integrity/recoveries.ts';
 import type { StrayDirectories } from './cleanup/stray-directories.ts';
-import { UnplacedLogs } from './cleanup/unplaced-logs.ts';
-import { Rewinds } from './rewinds.ts';
-import type { InSyncSets } from './replication/in-sync-sets.ts';
+import { UnassignedLogs } from './cleanup/unplaced-logs.ts';
+import { MirrorTruncations } from './rewinds.ts';
+import type { IsrManager } from './replication/in-sync-sets.ts';
 
 /**
  * How long the reconciler may work in one event-loop turn. Heartbeats and Raft run between the
@@ -74,8 +74,8 @@ const CHECK_RETRY_MS = 1_000;
  */
 const REGISTRATION_POLL_MS = 10;
 
-export interface ReconcilerDeps {
-  readonly inSyncSets: Pick<InSyncSets, 'applyState'>;
+export interface ReplicaReconcilerDeps {
+  readonly inSyncSets: Pick<IsrManager, 'applyState'>;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
@@ -88,7 +88,7 @@ export interface ReconcilerDeps {
   readonly topicDefaults: TopicSettings;
   readonly producerIdExpirationMs: number;
   readonly strays: StrayDirectories;
-  readonly storeLoads: StoreLoads;
+  readonly storeLoads: RemoteLogLoader;
 }
 
 interface Key {
@@ -108,8 +108,8 @@ interface Tally {
 
 const NAMES_MAX = 5;
 
-export class Reconciler {
-  readonly #deps: ReconcilerDeps;
+export class ReplicaReconciler {
+  readonly #deps: ReplicaReconcilerDeps;
   readonly #queue = new Map<string, Key>();
   /** Caches effective settings, keyed by a topic's config map. That map is replaced on each change. */
   #settings = new WeakMap<StoredTopic['config'], TopicSettings>();
@@ -125,27 +125,27 @@ export class Reconciler {
   readonly #waitingForSpace = new Set<string>();
   /** The names of replicas that must not lead because they may lack records, collected for one joint warning. */
   readonly #ineligible = new Set<string>();
-  readonly #unplaced: UnplacedLogs;
-  readonly #recoveries: Recoveries;
-  readonly #rewinds: Rewinds;
+  readonly #unassignedLogs: UnassignedLogs;
+  readonly #recoveries: LogRecoveryQueue;
+  readonly #rewinds: MirrorTruncations;
   #scheduled = false;
   #registered = false;
   #closed = false;
   #tally: Tally = newTally();
 
-  constructor(deps: ReconcilerDeps) {
+  constructor(deps: ReplicaReconcilerDeps) {
     this.#deps = deps;
     this.#defaults = { ...deps.topicDefaults };
     deps.directory.names.keepUsualWhile(
       () => levelOf(deps.image().features, METADATA_VERSION) < PORTABLE_NAMES_LEVEL,
     );
-    this.#unplaced = new UnplacedLogs({
+    this.#unassignedLogs = new UnassignedLogs({
       ...deps,
       settingsOf: (topic) => this.settingsOf(topic),
       review: (topicId, partition) => this.#add(topicId, partition),
     });
-    this.#rewinds = new Rewinds(deps);
-    this.#recoveries = new Recoveries({
+    this.#rewinds = new MirrorTruncations(deps);
+    this.#recoveries = new LogRecoveryQueue({
       ...deps,
       opened: (partition, log) => this.#recovered(partition, log),
       failed: (partition, error) => this.#notRecovered(partition, error),
@@ -165,7 +165,7 @@ export class Reconciler {
    * are kept for the operator.
    */
   get stray(): readonly string[] {
-    return this.#unplaced.stray;
+    return this.#unassignedLogs.stray;
   }
   get isRegistered(): boolean {
     return this.#registered;
@@ -225,7 +225,7 @@ export class Reconciler {
    * the way.
    */
   reopen(partition: Partition): void {
-    this.#unplaced.forget(partition.name);
+    this.#unassignedLogs.forget(partition.name);
     this.#deps.table.remove(partition);
     this.#byName.delete(partition.name);
     this.#add(partition.topicId, partition.number);
@@ -258,7 +258,7 @@ export class Reconciler {
       return;
     }
     this.#registered = true;
-    this.#unplaced.start();
+    this.#unassignedLogs.start();
     for (const topic of image().storedTopics.values()) this.#addAll(topic);
   };
 
@@ -268,7 +268,7 @@ export class Reconciler {
    */
   #idleIfRewound(topicId: Uuid, partition: number): void {
     const replica = this.#deps.table.find(topicId, partition);
-    if (replica?.isOpen === true && replica.dueRewinds.length > 0) replica.becomeIdle();
+    if (replica?.isOpen === true && replica.pendingRewinds.length > 0) replica.becomeIdle();
   }
 
   #addAll(topic: StoredTopic): void {
@@ -280,7 +280,7 @@ export class Reconciler {
     const known = image().storedTopics.get(topicId)?.partitions[partition];
     if (known !== undefined && isNeverLed(known)) return;
     const isHere =
-      table.find(topicId, partition) !== undefined || this.#unplaced.has(topicId, partition);
+      table.find(topicId, partition) !== undefined || this.#unassignedLogs.has(topicId, partition);
     if (!isHere && known?.replicas.includes(localId) !== true) return;
     this.#queue.set(`${topicId}-${partition}`, { topicId, partition });
     if (this.#scheduled) return;
@@ -333,7 +333,7 @@ export class Reconciler {
     const topic = image().storedTopics.get(key.topicId);
     const wanted = topic?.partitions[key.partition];
     const partition = table.find(key.topicId, key.partition);
-    const deleted = this.#unplaced.reconcile(key.topicId, key.partition);
+    const deleted = this.#unassignedLogs.reconcile(key.topicId, key.partition);
     if (deleted !== undefined) this.#count('deleted', { name: deleted });
     if (topic === undefined || wanted === undefined || !wanted.replicas.includes(localId)) {
       if (partition !== undefined) this.#delete(partition);
@@ -352,7 +352,7 @@ export class Reconciler {
     if (!replica.isOpen || replica.failure !== undefined) return;
     if (!this.#rewinds.isReady(replica, () => this.review(replica))) return;
     const isHealthy = !wanted.offline.includes(localId) && replica.state.mayLead;
-    if (isHealthy) this.#deps.directory.settled(replica.name);
+    if (isHealthy) this.#deps.directory.clearOffline(replica.name);
     this.#assign(replica, wanted, settings);
   }
 
@@ -362,7 +362,7 @@ export class Reconciler {
     // first.
     const other = this.#byName.get(partition.name);
     if (other !== undefined) this.#delete(other);
-    const deleting = this.#unplaced.busy(partition.name);
+    const deleting = this.#unassignedLogs.pendingOperation(partition.name);
     if (deleting !== undefined) {
       void deleting.then(() => this.#add(topic.id, number));
       return undefined;
@@ -384,14 +384,15 @@ export class Reconciler {
       owner: partition,
     };
     try {
-      this.#setForeignAside(partition);
-      const isKnown = directory.isNoted(name, topicId);
+      this.#quarantineForeignDirectory(partition);
+      const isKnown = directory.isListedAsFailed(name, topicId);
       if (wanted.offline.includes(this.#deps.localId) && !isKnown) {
         // The controller lists this replica as offline, but no failure is recorded on disk,
         // probably because that write failed too. Record it now, so that the log is not trusted.
-        directory.distrust(name, topicId);
+        directory.markFailed(name, topicId);
       }
-      if (directory.found(name) === undefined) this.#opened(partition, directory.openLog(options));
+      if (directory.foundAtStartup(name) === undefined)
+        this.#opened(partition, directory.openLog(options));
       else
         this.#recoveries.add(
           partition,
@@ -464,14 +465,14 @@ export class Reconciler {
    * Renames the partition's directory out of the way if it belongs to a deleted topic of the same
    * name. Its contents are kept for the operator.
    */
-  #setForeignAside(partition: Partition): void {
+  #quarantineForeignDirectory(partition: Partition): void {
     const { directory, image } = this.#deps;
-    const foreignId = directory.foreignId(partition.name, partition.topicId);
+    const foreignId = directory.conflictingTopicId(partition.name, partition.topicId);
     if (foreignId === undefined) return;
     // The directory's `partition.metadata` file has another topic id. If this broker is known to
     // have stored the current topic's records there, that file must be corrupt. Leave the directory
     // in place, so that opening the log reports the damage.
-    if (directory.heldRecords(partition.name, partition.topicId)) return;
+    if (directory.hadDurableRecords(partition.name, partition.topicId)) return;
     if (image().storedTopics.has(foreignId)) return;
     const why = `it belongs to topic id ${foreignId}, which was deleted`;
     this.setAside(partition.name, foreignId, why);
@@ -491,7 +492,7 @@ export class Reconciler {
     const { leader, leaderEpoch } = wanted;
     if (partition.reconciled()) {
       directory.clearTruncated(partition.name);
-      if (!wanted.offline.includes(localId)) directory.settled(partition.name);
+      if (!wanted.offline.includes(localId)) directory.clearOffline(partition.name);
     }
     if (!partition.state.mayLead && (leader === localId || leader === NO_BROKER)) {
       partition.becomeIneligible();
@@ -528,7 +529,7 @@ export class Reconciler {
   /** Checks that a long-idle log's files are still intact before its replica leads, then reconciles it again. */
   #checkFiles(partition: Partition): void {
     partition.becomeIdle();
-    partition.log.make().then(
+    partition.log.prepareForAppends().then(
       () => this.review(partition),
       (error: unknown) => {
         if (!(error instanceof LogError)) throw error;
@@ -541,7 +542,7 @@ export class Reconciler {
     this.#deps.table.remove(partition);
     this.#byName.delete(partition.name);
     this.#recoveries.drop(partition);
-    this.#unplaced.end(partition);
+    this.#unassignedLogs.closeAndDelete(partition);
     this.#count('deleted', partition);
   }
 
@@ -604,7 +605,7 @@ function configure(partition: Partition, config: Required<LogConfig>): void {
 const logConfigOf = (
   { internal, storageName }: StoredTopic,
   settings: TopicSettings,
-  deps: ReconcilerDeps,
+  deps: ReplicaReconcilerDeps,
 ): Required<LogConfig> => ({
   // Coordinators' logs, which are all internal topics but the audit log, may use the space that is
   // kept in reserve on a nearly full disk.

@@ -12,7 +12,7 @@ import type { Partition } from './partition.ts';
  * `askedEpoch` (-1: any epoch). Requests for a soft-deleted topic fail too, except for writes of
  * transaction markers (`isMarker`).
  */
-export function refusalOf(
+export function leadershipError(
   image: ClusterImage,
   at: PartitionAddress,
   askedEpoch: number,
@@ -65,7 +65,7 @@ export function notLeaderRefusal(
 }
 
 /** Records do not fit the schemas of their topic. */
-export class InvalidRecords extends ApiError {
+export class InvalidRecordsError extends ApiError {
   readonly errors: readonly RecordError[];
 
   constructor(topic: string, errors: readonly RecordError[]) {

@@ -12,7 +12,7 @@
  * new epoch, and the other clients report a failure. A repeat appends nothing, so later batches need
  * not wait for its check.
  */
-import { Loading } from '@relevo/archive/loading';
+import { PendingLoad } from '@relevo/archive/loading';
 import { sliceBatches } from '@relevo/archive/remote-logs';
 import { bytesEqual } from '@relevo/base/bytes';
 import { messageOf } from '@relevo/base/errors';
@@ -24,7 +24,7 @@ import type { Duplicate } from '@relevo/log/segment/log-types';
 import { CRC_AT, readBatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import { hasSameContent, openRecords } from '@relevo/record/records';
+import { hasSameContent, openRecordCursor } from '@relevo/record/records';
 import type { RemoteReads } from './archive/remote-reads.ts';
 import type { AppendOutcome, AppendRefusal } from './partition-io.ts';
 import type { Partition } from './partition.ts';
@@ -36,7 +36,7 @@ const STORE_WAIT_MS = 250;
 const ATTEMPTS_MAX = 8;
 const RECORDS_PER_TURN = 2_000;
 
-export interface RepeatChecksDeps {
+export interface DuplicateBatchChecksDeps {
   readonly timers: Timers;
   readonly codecs: CompressionCodecs;
   readonly remote: RemoteReads;
@@ -44,8 +44,8 @@ export interface RepeatChecksDeps {
 
 type Done = (outcome: AppendOutcome) => void;
 
-export class RepeatChecks {
-  readonly #deps: RepeatChecksDeps;
+export class DuplicateBatchChecks {
+  readonly #deps: DuplicateBatchChecksDeps;
   readonly #reads = new Semaphore(READS_MAX);
   /**
    * Compares one pair of batches at a time. The broker's shared limit on decompression is not used:
@@ -53,12 +53,17 @@ export class RepeatChecks {
    */
   readonly #comparisons = new Semaphore(1);
 
-  constructor(deps: RepeatChecksDeps) {
+  constructor(deps: DuplicateBatchChecksDeps) {
     this.#deps = deps;
   }
 
   /** Wraps `done`, so that a retried batch is refused if its records differ from those of the stored original. */
-  before(done: Done, partition: Partition, repeat: Uint8Array, original: Duplicate): Done {
+  withDuplicateCheck(
+    done: Done,
+    partition: Partition,
+    repeat: Uint8Array,
+    original: Duplicate,
+  ): Done {
     const { name, log } = partition;
     const { producerId, baseSequence, isTransactional } = readBatchHeader(repeat);
     const what = `${name}: producer ${producerId} has used sequence ${baseSequence} before`;
@@ -82,7 +87,7 @@ export class RepeatChecks {
   async #differs(partition: Partition, repeat: Uint8Array, original: Duplicate): Promise<boolean> {
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const result = await this.#reads.run(() => this.#compare(partition, repeat, original));
-      if (!(result instanceof Loading)) return result;
+      if (!(result instanceof PendingLoad)) return result;
       await Promise.race([result.ready, sleep(this.#deps.timers, STORE_WAIT_MS)]);
     }
     throw new Error('the object store is slow');
@@ -93,12 +98,12 @@ export class RepeatChecks {
     partition: Partition,
     repeat: Uint8Array,
     original: Duplicate,
-  ): Promise<boolean | Loading> {
+  ): Promise<boolean | PendingLoad> {
     const { baseOffset, nextOffset } = original;
     const { producerId } = readBatchHeader(repeat);
     if (nextOffset <= partition.logStartOffset) return false;
     const stored = await this.#batchAt(partition, (nextOffset - 1) as Offset);
-    if (stored instanceof Loading) return stored;
+    if (stored instanceof PendingLoad) return stored;
     if (stored.length === 0) return false;
     const header = readBatchHeader(stored);
     if (header.baseOffset !== baseOffset || header.producerId !== producerId) return false;
@@ -108,11 +113,11 @@ export class RepeatChecks {
     return this.#comparisons.run(() => this.#recordsDiffer(stored, repeat));
   }
 
-  #batchAt(partition: Partition, offset: Offset): Uint8Array | Promise<Uint8Array> | Loading {
+  #batchAt(partition: Partition, offset: Offset): Uint8Array | Promise<Uint8Array> | PendingLoad {
     if (offset >= partition.localLogStartOffset)
       return partition.log.read(offset, 1, (offset + 1) as Offset, true);
     const block = this.#deps.remote.blockAt(partition, offset);
-    if (block instanceof Loading) return block;
+    if (block instanceof PendingLoad) return block;
     return new Uint8Array(sliceBatches(block.batches, offset, { maxBytes: 0 }));
   }
 
@@ -120,8 +125,8 @@ export class RepeatChecks {
   async #recordsDiffer(stored: Uint8Array, repeat: Uint8Array): Promise<boolean> {
     const { codecs, timers } = this.#deps;
     const { baseOffset } = readBatchHeader(stored);
-    const kept = await openRecords(stored, 0, codecs, DECOMPRESSED_BYTES_MAX);
-    const sent = await openRecords(repeat, 0, codecs, DECOMPRESSED_BYTES_MAX);
+    const kept = await openRecordCursor(stored, 0, codecs, DECOMPRESSED_BYTES_MAX);
+    const sent = await openRecordCursor(repeat, 0, codecs, DECOMPRESSED_BYTES_MAX);
     let hasMore = kept.next();
     for (let at = 0; hasMore && sent.next(); at++) {
       if (at > 0 && at % RECORDS_PER_TURN === 0) await sleep(timers, 0);

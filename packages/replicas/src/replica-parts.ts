@@ -14,19 +14,19 @@ import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { ClientLatency } from '@relevo/replication/client-latency';
-import { Appends } from './appends.ts';
+import { PartitionAppender } from './appends.ts';
 import { BrokerArchive } from './archive/broker-archive.ts';
-import { Cleaner } from './cleanup/cleaner.ts';
+import { LogCleaner } from './cleanup/cleaner.ts';
 import { CleanerMetrics } from './cleanup/cleaner-metrics.ts';
-import { Eraser } from './cleanup/eraser.ts';
+import { DeletedRecordEraser } from './cleanup/eraser.ts';
 import { DamageChecks } from './integrity/damage-checks.ts';
-import { Quiescence } from './quiescence.ts';
+import { IdleReplicaSuspender } from './quiescence.ts';
 import { IsrProposals } from './replication/isr-proposals.ts';
 import { MinOffsetReports } from './cleanup/min-offset-reports.ts';
 import { ExtendedLeases } from './extended-leases.ts';
 import { FollowerReads } from './follower-reads.ts';
 import type { Partition, PartitionDeps, PartitionEvents } from './partition.ts';
-import { LogStarts } from './replication/log-starts.ts';
+import { FollowerLogStarts } from './replication/log-starts.ts';
 import { PartitionMetrics } from './partition-metrics.ts';
 import { PartitionTable } from './partition-table.ts';
 import { PartitionQueries } from './reading/partition-queries.ts';
@@ -34,56 +34,56 @@ import { PartitionReader } from './reading/partition-reader.ts';
 import { ReadChecks } from './reading/read-checks.ts';
 import { RecordDeletions } from './cleanup/record-deletions.ts';
 import { ReceiptChecks } from './integrity/receipt-checks.ts';
-import { Reconciler } from './reconciler.ts';
+import { ReplicaReconciler } from './reconciler.ts';
 import { repairRoute } from './integrity/repair-calls.ts';
-import { Repairs } from './integrity/repairs.ts';
+import { LogRepairs } from './integrity/repairs.ts';
 import { ReplicaReports } from './integrity/replica-reports.ts';
 import { NewReplicas } from './replication/new-replicas.ts';
 import { ReplicationClient } from './replication/replication-client.ts';
 import { ReplicationServer } from './replication/replication-server.ts';
 import { Retention } from './cleanup/retention.ts';
-import { Scrubber } from './integrity/scrubber.ts';
+import { LogScrubber } from './integrity/scrubber.ts';
 import { StrayDirectories } from './cleanup/stray-directories.ts';
-import { SyncRounds } from './sync-rounds.ts';
+import { FsyncScheduler } from './sync-rounds.ts';
 import { TopicMetrics } from './topic-metrics.ts';
-import { LoopTurn } from './loop-turn.ts';
-import { Maintenance } from './maintenance.ts';
-import { Watchers } from './watchers.ts';
-import { compactionRoute } from './rewinds.ts';
+import { EndOfTurnQueue } from './loop-turn.ts';
+import { ReplicaMaintenance } from './maintenance.ts';
+import { PartitionWatchers } from './watchers.ts';
+import { compactedOffsetsRoute } from './rewinds.ts';
 import type { PartitionManagerDeps, PartitionManagerOptions } from './partition-manager-options.ts';
-import { InSyncSets } from './replication/in-sync-sets.ts';
-import { WatermarkHolds } from './watermark-holds.ts';
+import { IsrManager } from './replication/in-sync-sets.ts';
+import { HighWatermarkPauses } from './watermark-holds.ts';
 
 export class ReplicaParts {
   readonly receipts: ReceiptChecks;
   readonly newReplicas: NewReplicas;
   readonly table: PartitionTable = new PartitionTable();
-  readonly holds: WatermarkHolds;
+  readonly holds: HighWatermarkPauses;
   readonly extendedLeases: ExtendedLeases;
-  readonly appends: Appends;
+  readonly appends: PartitionAppender;
   readonly damageChecks: DamageChecks;
   readonly reader: PartitionReader;
   readonly queries: PartitionQueries;
   readonly deletions: RecordDeletions;
-  readonly watchers: Watchers = new Watchers();
+  readonly watchers: PartitionWatchers = new PartitionWatchers();
   readonly server: ReplicationServer;
   readonly client: ReplicationClient;
-  readonly reconciler: Reconciler;
+  readonly reconciler: ReplicaReconciler;
   readonly minOffsets: MinOffsetReports;
   readonly retention: Retention;
-  readonly maintenance: Maintenance;
-  readonly repairs: Repairs;
+  readonly maintenance: ReplicaMaintenance;
+  readonly repairs: LogRepairs;
   readonly #deps: PartitionManagerDeps;
-  readonly #turn: LoopTurn;
+  readonly #endOfTurn: EndOfTurnQueue;
   readonly #archive: BrokerArchive;
   readonly #followerReads: FollowerReads | undefined;
-  readonly #inSyncSets: InSyncSets;
+  readonly #isrManager: IsrManager;
   readonly #proposals: IsrProposals;
   readonly #reports: ReplicaReports;
-  readonly #scrubber: Scrubber;
-  readonly #cleaner: Cleaner;
-  readonly #eraser: Eraser;
-  readonly #quiescence: Quiescence;
+  readonly #scrubber: LogScrubber;
+  readonly #cleaner: LogCleaner;
+  readonly #eraser: DeletedRecordEraser;
+  readonly #quiescence: IdleReplicaSuspender;
   readonly #strays: StrayDirectories;
   readonly #topics: TopicMetrics;
   #closed = false;
@@ -91,19 +91,19 @@ export class ReplicaParts {
   constructor(deps: PartitionManagerDeps, options: PartitionManagerOptions) {
     this.#deps = deps;
     const metrics = new PartitionMetrics(deps.metrics);
-    const turn = new LoopTurn(deps.timers);
-    this.#turn = turn;
+    const turn = new EndOfTurnQueue(deps.timers);
+    this.#endOfTurn = turn;
     const { brokerId: localId, clusterId } = options;
     const table = this.table;
     const image = deps.image;
     this.#topics = new TopicMetrics({ ...deps, table }, options.topicMetricsMax);
-    const reviewIsr = (partition: Partition): void => this.#inSyncSets.review(partition);
+    const reviewIsr = (partition: Partition): void => this.#isrManager.review(partition);
     const checks = new DamageChecks({ ...deps, metrics });
     this.damageChecks = checks;
     const { topicDefaults } = options;
     const settingsOf = (topic: StoredTopic): TopicSettings => this.reconciler.settingsOf(topic);
     const applyRetention = (partition: Partition): void => void this.retention.applyTo(partition);
-    this.holds = new WatermarkHolds({ ...deps, table });
+    this.holds = new HighWatermarkPauses({ ...deps, table });
     const archive = new BrokerArchive(
       {
         ...deps,
@@ -148,7 +148,7 @@ export class ReplicaParts {
       checks,
       deletions: this.deletions,
       followerReads: this.#followerReads,
-      starts: new LogStarts(deps),
+      starts: new FollowerLogStarts(deps),
       latency: new ClientLatency(),
       settingsOf,
       archive,
@@ -157,7 +157,7 @@ export class ReplicaParts {
       prioritize: (topicId: string, number: number) => this.prioritize(topicId, number),
     };
     const brokerEpoch = (): BrokerEpoch => deps.brokerEpoch() ?? NOT_REGISTERED;
-    this.appends = new Appends(shared);
+    this.appends = new PartitionAppender(shared);
     const readChecks = new ReadChecks(shared);
     this.reader = new PartitionReader({ ...shared, readChecks });
     this.queries = new PartitionQueries({ ...shared, readChecks });
@@ -165,7 +165,7 @@ export class ReplicaParts {
       ...shared,
       sentTo: (target, led) => this.server.sentTo(target, led),
     });
-    this.repairs = new Repairs(shared);
+    this.repairs = new LogRepairs(shared);
     this.server = new ReplicationServer({
       ...shared,
       repairs: this.repairs,
@@ -174,7 +174,7 @@ export class ReplicaParts {
     });
     const { space } = deps.directory;
     this.client = new ReplicationClient({ ...shared, brokerEpoch, space });
-    const inSyncSets = new InSyncSets({
+    const inSyncSets = new IsrManager({
       ...shared,
       topicDefaults,
       brokerEpoch,
@@ -182,14 +182,14 @@ export class ReplicaParts {
       tookUpMs: (id) => this.server.tookUpMs(id),
       propose: (led, replica, proposal) => this.#proposals.propose(led, replica, proposal),
     });
-    this.#inSyncSets = inSyncSets;
+    this.#isrManager = inSyncSets;
     this.#proposals = new IsrProposals({ ...shared, inSyncSets });
     this.#reports = new ReplicaReports(shared);
     const partition: PartitionDeps = {
       ...shared,
       trafficOf: (topicId, topic) => this.#topics.trafficOf(topicId, topic),
       events: this.#events(),
-      syncRounds: new SyncRounds(shared),
+      syncRounds: new FsyncScheduler(shared),
       leaderOptions: {
         localId,
         isHeld: () => this.holds.isHeld,
@@ -200,10 +200,16 @@ export class ReplicaParts {
     };
     this.#strays = new StrayDirectories({ ...deps, delayMs: options.strayDelayMs });
     const strays = this.#strays;
-    this.reconciler = new Reconciler({ ...shared, ...options, partition, strays, inSyncSets });
+    this.reconciler = new ReplicaReconciler({
+      ...shared,
+      ...options,
+      partition,
+      strays,
+      inSyncSets,
+    });
     this.minOffsets = new MinOffsetReports(shared);
     this.retention = new Retention({ ...options, ...shared, space, minOffsets: this.minOffsets });
-    this.maintenance = new Maintenance({
+    this.maintenance = new ReplicaMaintenance({
       ...shared,
       retention: this.retention,
       repairs: this.repairs,
@@ -219,9 +225,9 @@ export class ReplicaParts {
     });
     const isRecovering = (): boolean => this.reconciler.recovering !== undefined;
     this.receipts = new ReceiptChecks(shared);
-    this.#scrubber = new Scrubber({ ...shared, isRecovering }, options.scrub);
+    this.#scrubber = new LogScrubber({ ...shared, isRecovering }, options.scrub);
     const cleanerMetrics = new CleanerMetrics(deps.metrics);
-    this.#cleaner = new Cleaner(
+    this.#cleaner = new LogCleaner(
       {
         ...shared,
         cleanerMetrics,
@@ -234,11 +240,11 @@ export class ReplicaParts {
       options.clean,
     );
     const isReady = (): boolean => this.reconciler.isRegistered && !isRecovering();
-    this.#eraser = new Eraser(
+    this.#eraser = new DeletedRecordEraser(
       { ...shared, strays, isReady, retention: this.retention, cleaner: this.#cleaner },
       options.erase ?? { deadlineMs: -1, bytesPerSecond: Infinity },
     );
-    this.#quiescence = new Quiescence(shared, options.quietMs, [
+    this.#quiescence = new IdleReplicaSuspender(shared, options.quietMs, [
       this.maintenance,
       this.retention,
       this.#cleaner,
@@ -256,7 +262,7 @@ export class ReplicaParts {
       ...this.#archive.routes(),
       this.extendedLeases.route(),
       repairRoute(this.table),
-      compactionRoute(this.table),
+      compactedOffsetsRoute(this.table),
     ];
   }
 
@@ -282,7 +288,7 @@ export class ReplicaParts {
     this.#topics.imageChanged(delta);
     if (delta.brokers.length + delta.removedBrokers.length === 0) return;
     this.client.applyImage(image);
-    this.#inSyncSets.brokersChanged(delta, image);
+    this.#isrManager.brokersChanged(delta, image);
   }
 
   /** Makes a topic that was deleted, but can still be restored, unavailable to clients at once. */
@@ -315,7 +321,7 @@ export class ReplicaParts {
     this.server.close();
     this.#proposals.close();
     this.#reports.close();
-    this.#turn.close();
+    this.#endOfTurn.close();
   }
 
   /** Moves a log that a client is waiting for to the front of the logs to open, here and on the followers. */
@@ -336,7 +342,7 @@ export class ReplicaParts {
         this.client.roleChanged(partition, this.#deps.image());
         this.server.roleChanged(partition);
         this.watchers.roleChanged(partition);
-        if (partition.leader !== undefined) this.#inSyncSets.review(partition);
+        if (partition.leader !== undefined) this.#isrManager.review(partition);
         this.#reports.review(partition);
       },
       activityChanged: (partition) => {

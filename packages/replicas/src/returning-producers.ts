@@ -35,7 +35,7 @@ interface Seen {
   lastMs: number;
 }
 
-export class ReturningProducers {
+export class ExpiredProducerRetries {
   /** The oldest refused batch of each producer, by partition and producer id. */
   readonly #seen = new Map<string, Seen>();
 

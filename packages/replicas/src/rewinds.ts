@@ -17,12 +17,12 @@ import type { Partition } from './partition.ts';
 
 const DISK_FULL_RETRY_MS = 5_000;
 
-interface RewindsDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
+interface MirrorTruncationsDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
   readonly directory: LogDirectory;
 }
 
-export class Rewinds {
-  readonly #deps: RewindsDeps;
+export class MirrorTruncations {
+  readonly #deps: MirrorTruncationsDeps;
   readonly #running = new Set<Partition>();
   /** Checkpoints the high watermarks and log start offsets after truncations, in one write for many replicas. */
   readonly #checkpoint = new GroupCommit(() => {
@@ -32,7 +32,7 @@ export class Rewinds {
     );
   });
 
-  constructor(deps: RewindsDeps) {
+  constructor(deps: MirrorTruncationsDeps) {
     this.#deps = deps;
   }
 
@@ -42,7 +42,7 @@ export class Rewinds {
    */
   isReady(partition: Partition, review: () => void): boolean {
     if (this.#running.has(partition)) return false;
-    if (partition.dueRewinds.length === 0) return true;
+    if (partition.pendingRewinds.length === 0) return true;
     this.#running.add(partition);
     partition.becomeIdle();
     void this.#rewind(partition).then(() => {
@@ -54,13 +54,13 @@ export class Rewinds {
 
   async #rewind(partition: Partition): Promise<void> {
     const { clock, timers, logger } = this.#deps;
-    const { log, name, dueRewinds } = partition;
+    const { log, name, pendingRewinds: dueRewinds } = partition;
     // Skip a truncation if the log has records from a later leader epoch than the one in which it
     // was ordered. Those were written after the truncation, and repeating it would delete them.
     const open = dueRewinds.filter(({ afterEpoch }) => log.lastRecordEpoch <= afterEpoch);
     try {
       if (open.length > 0) {
-        await log.rewind.cut(
+        await log.rewind.truncateTo(
           Math.min(...open.map(({ offset }) => offset)) as Offset,
           clock.wallMs(),
         );
@@ -81,12 +81,13 @@ export class Rewinds {
 }
 
 /** The route that reports how far a topic's logs are compacted, which limits where a mirror may truncate them. */
-export const compactionRoute = (table: PartitionTable): Route =>
+export const compactedOffsetsRoute = (table: PartitionTable): Route =>
   route(methods.describeCompaction, async ({ topicId, isForecast }) => {
     const held = [...table.values()].filter((one) => one.topicId === topicId && !one.failure);
     if (
       held.some(
-        (one) => !one.isOpen || (one.rewindFloor > 0 && !isForecast) || one.dueRewinds.length > 0,
+        (one) =>
+          !one.isOpen || (one.rewindFloor > 0 && !isForecast) || one.pendingRewinds.length > 0,
       )
     )
       throw new RpcError('UNAVAILABLE', 'this broker is not ready for the rewind yet');
@@ -94,7 +95,7 @@ export const compactionRoute = (table: PartitionTable): Route =>
       replicas: held.map(({ number, log }) => ({
         partition: number,
         isCompacted: log.config.isCompacted,
-        reach: log.compaction.reach,
+        reach: log.compaction.maybeCompactedTo,
       })),
     };
   });

@@ -17,12 +17,12 @@ import { JournalRound } from '@relevo/log/journal/journal-round';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { ClientLatency } from '@relevo/replication/client-latency';
 import type { FollowerReplica } from '@relevo/replication/follower-replica';
-import type { LoopTurn } from './loop-turn.ts';
+import type { EndOfTurnQueue } from './loop-turn.ts';
 import type { PartitionMetrics } from './partition-metrics.ts';
 
-interface SyncRoundsDeps {
+interface FsyncSchedulerDeps {
   readonly clock: Clock;
-  readonly turn: LoopTurn;
+  readonly turn: EndOfTurnQueue;
   readonly metrics: PartitionMetrics;
   readonly latency: ClientLatency;
   /** Called after a log was synced, with the time that the sync took. */
@@ -54,14 +54,14 @@ interface Sync {
   readonly isWaitedFor: boolean;
 }
 
-export class SyncRounds {
-  readonly #deps: SyncRoundsDeps;
+export class FsyncScheduler {
+  readonly #deps: FsyncSchedulerDeps;
   /** The partitions that have asked for a sync in this turn. */
   #due = new Set<Replica>();
   #nextRound: Sync[] = [];
   #isRoundRunning = false;
 
-  constructor(deps: SyncRoundsDeps) {
+  constructor(deps: FsyncSchedulerDeps) {
     this.#deps = deps;
   }
 
@@ -69,7 +69,7 @@ export class SyncRounds {
   request(partition: Replica): void {
     if (partition.syncingSinceMs !== undefined) return;
     this.#due.add(partition);
-    this.#deps.turn.atEnd(this.#turnEnded);
+    this.#deps.turn.defer(this.#turnEnded);
   }
 
   readonly #turnEnded = (): void => {
@@ -107,7 +107,7 @@ export class SyncRounds {
       if (isDurable && sync.log.state === 'online') this.#synced(sync, nowMs);
       else this.#syncAlone(sync);
     }
-    if (this.#nextRound.length > 0) this.#deps.turn.atEnd(this.#turnEnded);
+    if (this.#nextRound.length > 0) this.#deps.turn.defer(this.#turnEnded);
   }
 
   #syncAlone(sync: Sync): void {

@@ -11,10 +11,10 @@ import type { Uuid } from '@relevo/base/ids';
 import type { Measured, Metrics } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import { labelOf } from '@relevo/controller/metadata/topic-image';
+import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import { logSizes } from './log-sizes.ts';
 import type { PartitionTable } from './partition-table.ts';
-import { TopicTraffic, Traffic } from './topic-traffic.ts';
+import { TopicTraffic, TrafficCounters } from './topic-traffic.ts';
 
 /** The label for all topics without series of their own. No topic can have this name. */
 const OTHER_TOPICS = '(other)';
@@ -31,11 +31,11 @@ export class TopicMetrics {
   /** The most topics that get metric series of their own (`metrics.topics.max`). */
   readonly #topicsMax: number;
   readonly #topics = new Map<Uuid, { readonly name: string; readonly traffic: TopicTraffic }>();
-  readonly #others = new Traffic();
+  readonly #others = new TrafficCounters();
   /**
    * Cached names of the topics with series of their own; undefined after topics have come or gone.
    */
-  #shown: ReadonlySet<string> | undefined;
+  #exposedTopics: ReadonlySet<string> | undefined;
 
   constructor(deps: TopicMetricsDeps, topicsMax: number) {
     this.#deps = deps;
@@ -79,17 +79,17 @@ export class TopicMetrics {
     if (known !== undefined) return known.traffic;
     const traffic = new TopicTraffic();
     this.#topics.set(topicId, { name, traffic });
-    this.#shown = undefined;
+    this.#exposedTopics = undefined;
     return traffic;
   }
 
   /** Must be called after each change of the image. */
   imageChanged({ createdTopics, removedTopics, purgedTopics }: MetadataDelta): void {
     if (createdTopics.length + removedTopics.length + purgedTopics.length > 0)
-      this.#shown = undefined;
+      this.#exposedTopics = undefined;
   }
 
-  #counter(name: string, help: string, pick: (traffic: Traffic) => number): void {
+  #counter(name: string, help: string, pick: (traffic: TrafficCounters) => number): void {
     const read = (): Measured[] => {
       const shown = this.#choose();
       const found: Measured[] = [];
@@ -124,32 +124,32 @@ export class TopicMetrics {
 
   /** Returns the names of the topics that get their own metric label. All others share the label "(other)". */
   #choose(): ReadonlySet<string> {
-    if (this.#shown !== undefined) return this.#shown;
+    if (this.#exposedTopics !== undefined) return this.#exposedTopics;
     const { storedTopics, topicsByName } = this.#deps.image();
     const names = [...topicsByName.keys()];
     const shown = new Set(this.#hasOthers ? names.sort().slice(0, this.#topicsMax) : names);
     for (const [id, { traffic }] of this.#topics) {
       // Look up the name again: the topic may have been deleted, or restored under another name.
       const stored = storedTopics.get(id);
-      const name = stored && labelOf(stored);
+      const name = stored && topicLabelOf(stored);
       if (name === undefined) {
         this.#topics.delete(id);
         continue;
       }
       this.#topics.set(id, { name, traffic });
-      if (shown.has(name)) this.#showAlone(traffic);
-      else this.#showWithOthers(traffic);
+      if (shown.has(name)) this.#exposeSeparately(traffic);
+      else this.#exposeAggregated(traffic);
     }
-    this.#shown = shown;
+    this.#exposedTopics = shown;
     return shown;
   }
 
-  #showAlone(traffic: TopicTraffic): void {
-    if (traffic.into === this.#others) traffic.into = new Traffic();
+  #exposeSeparately(traffic: TopicTraffic): void {
+    if (traffic.into === this.#others) traffic.into = new TrafficCounters();
     traffic.isExposed = true;
   }
 
-  #showWithOthers(traffic: TopicTraffic): void {
+  #exposeAggregated(traffic: TopicTraffic): void {
     if (traffic.into === this.#others) return;
     if (!traffic.isExposed) this.#others.add(traffic.into);
     traffic.into = this.#others;

@@ -1,13 +1,13 @@
 /** Per-topic counters of produced and fetched data. `topic-metrics.ts` exports them as metrics. */
 import { recordCountAt, sizeInBytesAt } from '@relevo/record/batch-header';
 
-export class Traffic {
+export class TrafficCounters {
   producedBytes = 0;
   producedRecords = 0;
   fetchedBytes = 0;
   fetchedRecords = 0;
 
-  add(other: Traffic): void {
+  add(other: TrafficCounters): void {
     this.producedBytes += other.producedBytes;
     this.producedRecords += other.producedRecords;
     this.fetchedBytes += other.fetchedBytes;
@@ -18,7 +18,7 @@ export class Traffic {
 /** Counts what clients write to a topic and read from it, on this broker. */
 export class TopicTraffic {
   /** The counters for this topic's traffic. Topics beyond the limit `metrics.topics.max` share one set. */
-  into: Traffic = new Traffic();
+  into: TrafficCounters = new TrafficCounters();
   /**
    * Whether the topic's traffic is exported under its own metric label. If so, its past traffic
    * must not be added when the topic later moves to the shared label "(other)", or it would count

@@ -20,7 +20,11 @@ const INT32_MAX = 2 ** 31 - 1;
  * Throws unless the batch's sender may append a batch with these attributes (control,
  * transactional).
  */
-export function checkKind(header: BatchHeader, options: AppendOptions, image: ClusterImage): void {
+export function checkBatchAttributes(
+  header: BatchHeader,
+  options: AppendOptions,
+  image: ClusterImage,
+): void {
   const isFromClient = options.origin === 'client';
   if (header.isControl && (isFromClient || !header.isTransactional)) {
     throw new BatchError('BAD_ATTRIBUTES', 'producers may not send control batches');
@@ -45,7 +49,7 @@ export function checkKind(header: BatchHeader, options: AppendOptions, image: Cl
  * Throws if a client's batch would open a transaction in this partition that its coordinator has
  * not verified, or that has ended since (KIP-890). Call it right before the append.
  */
-export function checkGuard(
+export function checkVerificationGuard(
   { name, log }: Partition,
   { guards }: LeaderRole,
   header: BatchHeader,
@@ -64,7 +68,7 @@ export function checkGuard(
 }
 
 /** Encodes a transaction marker as a control batch. Validates the id and epochs, which an operator may have typed. */
-export function encodeMarker(
+export function encodeTransactionMarker(
   { producerId, producerEpoch, coordinatorEpoch, result }: TransactionMarker,
   timestampMs: number,
   crc32c: Crc32c,
@@ -94,7 +98,7 @@ function checkRange(name: string, value: number, min: number, max: number): void
  * aborted, with the marker lost in that election. With `transaction.version` 1, the producer's next
  * transaction would then continue it, and commit the aborted records.
  */
-export function checkContinuable(
+export function checkTransactionMayContinue(
   partition: Partition,
   producerId: number,
   image: ClusterImage,

@@ -1,14 +1,14 @@
 import type { Clock, Timers } from '@relevo/base/ports';
-import type { Pace } from '@relevo/log/files/steps';
+import type { YieldPolicy } from '@relevo/log/files/steps';
 
 const SLICE_MS = 8;
 
 /** Paces long computations: after each time slice, it yields to the event loop. */
-export class TurnPace implements Pace {
+export class TimeSlicer implements YieldPolicy {
   readonly #clock: Clock;
   readonly #timers: Timers;
   readonly #sliceMs: number;
-  #turnedMs = 0;
+  #lastYieldMs = 0;
 
   /** `sliceMs` is how long a computation may run before it yields to the event loop. */
   constructor(
@@ -21,10 +21,10 @@ export class TurnPace implements Pace {
   }
 
   yieldIfDue(): Promise<void> | undefined {
-    if (this.#clock.monotonicMs() - this.#turnedMs < this.#sliceMs) return undefined;
+    if (this.#clock.monotonicMs() - this.#lastYieldMs < this.#sliceMs) return undefined;
     return new Promise((resume) => {
       this.#timers.soon(() => {
-        this.#turnedMs = this.#clock.monotonicMs();
+        this.#lastYieldMs = this.#clock.monotonicMs();
         resume();
       });
     });

@@ -3,7 +3,7 @@ import type { PartitionWatcher } from './partition-io.ts';
 import type { Partition } from './partition.ts';
 
 /** Notifies watchers which partitions this broker leads, and when records are committed. */
-export class Watchers {
+export class PartitionWatchers {
   readonly #watchers = new Set<PartitionWatcher>();
   /** The partitions that the watchers were told this broker leads, each with its leader epoch. */
   readonly #led = new Map<Partition, LeaderEpoch>();

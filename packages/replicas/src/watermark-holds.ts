@@ -2,17 +2,17 @@
  * Pauses all high watermarks of a broker, so that a backup or a mirror can read the offsets of all
  * partitions as of one instant. Appends and replication go on; acknowledgements wait.
  */
-import { overDistance } from '@relevo/base/distance';
-import type { DistanceDeps } from '@relevo/base/distance';
+import { withConnectLatency } from '@relevo/base/distance';
+import type { ConnectLatencyDeps } from '@relevo/base/distance';
 import type { TimerHandle, Timers } from '@relevo/base/ports';
 import type { PartitionTable } from './partition-table.ts';
 
 /** The longest pause of the high watermarks, so that producers go on if the node that requested it fails. */
-export const HOLD_MS = 500;
+export const WATERMARK_PAUSE_MAX_MS = 500;
 
-type Deps = DistanceDeps & { readonly timers: Timers; readonly table: PartitionTable };
+type Deps = ConnectLatencyDeps & { readonly timers: Timers; readonly table: PartitionTable };
 
-export class WatermarkHolds {
+export class HighWatermarkPauses {
   readonly #deps: Deps;
   readonly #timeouts = new Set<TimerHandle>();
 
@@ -30,12 +30,15 @@ export class WatermarkHolds {
       if (!this.#timeouts.delete(timeout)) return;
       timeout.cancel();
       for (const partition of this.#deps.table.active())
-        if (partition.leader?.replica.released() === true) partition.watermarkMoved();
+        if (partition.leader?.replica.onWatermarkUnfrozen() === true) partition.watermarkMoved();
     };
-    const timeout = this.#deps.timers.after(overDistance(this.#deps, HOLD_MS), () => {
-      onTimeout();
-      release();
-    });
+    const timeout = this.#deps.timers.after(
+      withConnectLatency(this.#deps, WATERMARK_PAUSE_MAX_MS),
+      () => {
+        onTimeout();
+        release();
+      },
+    );
     this.#timeouts.add(timeout);
     return release;
   }

@@ -9,7 +9,7 @@ test.each([
   const failure = Promise.reject(new Error('no answer'));
   const proposals = new IsrProposals({
     timers: { after: () => undefined },
-    turn: { atEnd: (send: () => void) => send() },
+    turn: { defer: (send: () => void) => send() },
     logger: { warn: (event: string) => warnings.push(event) },
     brokerEpoch: () => 1,
     alterPartitions: () => failure,

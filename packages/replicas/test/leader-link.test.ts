@@ -1,6 +1,6 @@
 import { FollowerReplica } from '@relevo/replication/follower-replica';
 import { World } from '@relevo/simulation/world';
-import { LoopTurn } from '#compiled/loop-turn';
+import { EndOfTurnQueue } from '#compiled/loop-turn';
 import { LeaderLink } from '#compiled/replication/leader-link';
 import { expect, test } from 'vitest';
 
@@ -22,7 +22,7 @@ function subscriptionSeconds(count: number): Promise<number[]> {
     const link = new LeaderLink(1, 'leader:1', {
       ...ports,
       transport: { dial: () => ({ open, close: () => undefined }) },
-      turn: new LoopTurn(ports.timers),
+      turn: new EndOfTurnQueue(ports.timers),
       brokerEpoch: () => 1,
       starts: { saved: () => 0 },
       space: { isDiskFull: false, isReserveUsed: false },

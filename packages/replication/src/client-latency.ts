@@ -7,7 +7,7 @@
  * "Usual" is only learned while no replica is copied fast from or to this broker. Otherwise each
  * slowdown would become the measure for the next.
  */
-import { FLOOR_BYTES_PER_SECOND, WINDOW_MS } from './copy-pace.ts';
+import { FLOOR_BYTES_PER_SECOND, THROTTLE_WINDOW_MS } from './copy-pace.ts';
 
 /** Reassignments slow down when client latency exceeds its usual value by this factor. */
 const TOLERANCE = 1.5;
@@ -44,7 +44,7 @@ export class ClientLatency {
   /** Records how long a client has waited. */
   observe(waitedMs: number, nowMs: number): void {
     this.#roll(nowMs);
-    if (this.#worstMs === undefined) this.#windowEndMs = nowMs + WINDOW_MS;
+    if (this.#worstMs === undefined) this.#windowEndMs = nowMs + THROTTLE_WINDOW_MS;
     this.#worstMs = Math.max(this.#worstMs ?? 0, waitedMs);
   }
 
@@ -52,7 +52,7 @@ export class ClientLatency {
    * Records that data for a new replica was sent or received at this rate. While a copy runs above
    * the minimum rate, the baseline of client latency is not updated.
    */
-  copying(bytesPerSecond: number, nowMs: number): void {
+  noteCopying(bytesPerSecond: number, nowMs: number): void {
     this.#roll(nowMs);
     if (bytesPerSecond <= FLOOR_BYTES_PER_SECOND) return;
     this.#disturbedUntilMs = nowMs + DRAIN_MS;
@@ -63,7 +63,7 @@ export class ClientLatency {
    * Returns the ratio of recent client waits to the tolerated wait: above 1, clients wait too long.
    * Returns 0 if there are no clients.
    */
-  strain(nowMs: number): number {
+  latencyRatio(nowMs: number): number {
     this.#roll(nowMs);
     return nowMs - this.#windowEndMs > IDLE_MS ? 0 : Math.exp(this.#recentLog) / TOLERANCE;
   }
@@ -72,7 +72,7 @@ export class ClientLatency {
     if (this.#worstMs === undefined || nowMs < this.#windowEndMs) return;
     const log = Math.log(this.#worstMs + SLACK_MS);
     this.#worstMs = undefined;
-    if (this.#windowEndMs - WINDOW_MS >= this.#disturbedUntilMs) {
+    if (this.#windowEndMs - THROTTLE_WINDOW_MS >= this.#disturbedUntilMs) {
       this.#learned = Math.min(this.#learned + 1, USUAL_WINDOWS);
       this.#usualLog += (log - this.#usualLog) / this.#learned;
     }

@@ -31,7 +31,7 @@ export interface EpochHistory {
   endOffsetForEpoch(asked: LeaderEpoch): EpochEnd;
 }
 
-export interface StatedPosition {
+export interface ReportedPosition {
   /** Epoch of the last record; -1 if the log is empty. */
   readonly lastEpoch: LeaderEpoch;
   readonly endOffset: Offset;
@@ -51,9 +51,9 @@ const OUT_OF_RANGE: PositionVerdict = { kind: 'outOfRange' };
  * Compares the position of a follower or consumer with the leader's log. `readableFrom` is the first offset that
  * this reader can get: followers copy only the local log, but consumers also read from the object store.
  */
-export function judgePosition(
+export function compareWithLeaderLog(
   leader: EpochHistory,
-  follower: StatedPosition,
+  follower: ReportedPosition,
   readableFrom: Offset = leader.localLogStartOffset,
 ): PositionVerdict {
   if (follower.endOffset < readableFrom) return OUT_OF_RANGE;
@@ -70,19 +70,22 @@ export function judgePosition(
  * records of the follower's last epoch, the logs cannot be compared. The follower must then start
  * over (`outOfRange`), unless it is in the ISR or ELR (`hasCommitted`).
  */
-export function judgeFollower(
+export function checkFollowerDivergence(
   leader: EpochHistory,
-  follower: StatedPosition,
+  follower: ReportedPosition,
   hasCommitted: boolean,
 ): PositionVerdict {
-  const verdict = judgePosition(leader, follower);
+  const verdict = compareWithLeaderLog(leader, follower);
   if (verdict !== PREFIX || hasCommitted || follower.lastEpoch === NO_LEADER_EPOCH) return verdict;
   const { endOffset } = leader.endOffsetForEpoch(follower.lastEpoch);
   return endOffset > leader.localLogStartOffset ? PREFIX : OUT_OF_RANGE;
 }
 
 /** Returns the offset to which a follower truncates, given the diverging epoch that its leader has reported. */
-export function truncationPoint(follower: EpochHistory & StatedPosition, leader: EpochEnd): Offset {
+export function truncationPoint(
+  follower: EpochHistory & ReportedPosition,
+  leader: EpochEnd,
+): Offset {
   assert(leader.epoch <= follower.lastEpoch, 'the epoch in the leader’s answer is not above ours', {
     leader: leader.epoch,
     ours: follower.lastEpoch,
@@ -98,7 +101,7 @@ export function truncationPoint(follower: EpochHistory & StatedPosition, leader:
 }
 
 /** Whether a log that ends at `one` has records that a log that ends at `other` lacks. */
-export const isAhead = (one: StatedPosition, other: StatedPosition): boolean =>
+export const isAhead = (one: ReportedPosition, other: ReportedPosition): boolean =>
   one.endOffset > other.endOffset
     ? // A log that retention has emptied has no last epoch, so only the offsets count then.
       one.lastEpoch >= other.lastEpoch || one.lastEpoch === NO_LEADER_EPOCH

@@ -27,7 +27,7 @@ import { assert } from '@relevo/base/assert';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { truncationPoint } from './divergence.ts';
-import type { EpochEnd, EpochHistory, StatedPosition } from './divergence.ts';
+import type { EpochEnd, EpochHistory, ReportedPosition } from './divergence.ts';
 
 export type FollowerPhase =
   | 'detached'
@@ -50,7 +50,7 @@ export type FollowerPhase =
 export type FollowerProgress = 'unanswered' | 'lacking' | 'copying' | 'caughtUp';
 
 /** What one message of the leader says about the partition. */
-export interface LeaderStatement {
+export interface LeaderUpdate {
   readonly leaderEpoch: LeaderEpoch;
   readonly error: ErrorCode;
   readonly highWatermark: Offset;
@@ -77,10 +77,10 @@ export interface LeaderStatement {
 
 export type FollowerEffect =
   | { readonly kind: 'none' }
-  /** Sync the whole log, then call `prepared`. */
+  /** Sync the whole log, then call `onPrepared`. */
   | { readonly kind: 'sync' }
   /** Subscribe at the leader with this position and the leader epoch. */
-  | { readonly kind: 'subscribe'; readonly position: StatedPosition }
+  | { readonly kind: 'subscribe'; readonly position: ReportedPosition }
   /** Append the message's batches, sync them, then call `synced`. */
   | { readonly kind: 'append' }
   /** Truncate the log to end at `to`, then call `truncated`. */
@@ -149,18 +149,18 @@ export class FollowerReplica {
    * Whether the leader has accepted this follower's subscription in this epoch. That shows that the
    * leader's log is open, and that the follower's log does not diverge from it.
    */
-  get hasAnswer(): boolean {
+  get isSubscribed(): boolean {
     return this.#phase === 'following';
   }
   get progress(): FollowerProgress {
-    if (!this.hasAnswer) return 'unanswered';
+    if (!this.isSubscribed) return 'unanswered';
     const answer = this.#answer;
     if (answer === undefined || this.#syncedEnd < answer.highWatermark) return 'lacking';
     return this.#syncedEnd < answer.logEndOffset ? 'copying' : 'caughtUp';
   }
   /** Whether this follower has fsynced all records up to the last high watermark that its leader has sent. */
   get hasCommitted(): boolean {
-    return this.hasAnswer && this.#syncedEnd >= this.#leaderHighWatermark;
+    return this.isSubscribed && this.#syncedEnd >= this.#leaderHighWatermark;
   }
   /** This log has caught up with a leader that is known to have all acknowledged records. */
   get isConfirmed(): boolean {
@@ -186,7 +186,7 @@ export class FollowerReplica {
   get syncedEndOffset(): Offset {
     return this.#syncedEnd;
   }
-  /** When to call `deadline` next; Infinity if not needed. */
+  /** When to call `onDeadline` next; Infinity if not needed. */
   get deadlineMs(): number {
     return this.#deadlineMs;
   }
@@ -215,18 +215,14 @@ export class FollowerReplica {
    * Call this after a `sync` effect, when the whole log is durable. Returns the subscription to
    * send.
    */
-  prepared(position: StatedPosition, nowMs: number): FollowerEffect {
+  onPrepared(position: ReportedPosition, nowMs: number): FollowerEffect {
     assert(this.#phase === 'preparing', 'prepared needs phase "preparing"', { phase: this.#phase });
     this.#syncedEnd = position.endOffset;
     this.#enter('subscribing', nowMs + SUBSCRIPTION_TIMEOUT_MS);
     return { kind: 'subscribe', position };
   }
 
-  receive(
-    said: LeaderStatement,
-    log: EpochHistory & StatedPosition,
-    nowMs: number,
-  ): FollowerEffect {
+  receive(said: LeaderUpdate, log: EpochHistory & ReportedPosition, nowMs: number): FollowerEffect {
     const listens = this.#phase === 'subscribing' || this.#phase === 'following';
     if (!listens || said.leaderEpoch !== this.leaderEpoch) return NONE;
     this.#lostLeaderMs = -Infinity;
@@ -279,7 +275,7 @@ export class FollowerReplica {
   }
 
   /** Retries a subscription that the leader has refused or not answered. Call it when `deadlineMs` has passed. */
-  deadline(nowMs: number): FollowerEffect {
+  onDeadline(nowMs: number): FollowerEffect {
     if (nowMs < this.#deadlineMs) return NONE;
     assert(
       this.#phase === 'refused' || this.#phase === 'subscribing',
@@ -293,12 +289,12 @@ export class FollowerReplica {
     return SYNC;
   }
 
-  #follow({ highWatermark, logEndOffset }: LeaderStatement): void {
+  #follow({ highWatermark, logEndOffset }: LeaderUpdate): void {
     this.#answer = logEndOffset === undefined ? undefined : { highWatermark, logEndOffset };
     this.#enter('following');
   }
 
-  #diverged(from: EpochEnd, log: EpochHistory & StatedPosition): FollowerEffect {
+  #diverged(from: EpochEnd, log: EpochHistory & ReportedPosition): FollowerEffect {
     const to = truncationPoint(log, from);
     assert(to < log.endOffset, 'each truncation makes the log shorter', {
       to,
@@ -307,7 +303,7 @@ export class FollowerReplica {
       leaderEpoch: from.epoch,
       leaderEnd: from.endOffset,
     });
-    if (!this.#mayFallTo(to)) {
+    if (!this.#mayTruncateTo(to)) {
       if (from.endOffset < this.#highWatermark) return this.#leaderLacks(to);
       this.stop();
       return { kind: 'ownDamage', at: to, highWatermark: this.#highWatermark };
@@ -321,9 +317,9 @@ export class FollowerReplica {
     return { kind: 'truncate', to };
   }
 
-  #restart(said: LeaderStatement): FollowerEffect {
+  #restart(said: LeaderUpdate): FollowerEffect {
     const at = said.localLogStartOffset;
-    if (!this.#mayFallTo(at)) return this.#leaderLacks(at);
+    if (!this.#mayTruncateTo(at)) return this.#leaderLacks(at);
     return this.#restartAt(at);
   }
 
@@ -351,7 +347,7 @@ export class FollowerReplica {
    * Whether the log may be truncated to `to`. Invariant P5 forbids truncating below the high
    * watermark, except after an unclean election.
    */
-  #mayFallTo(to: Offset): boolean {
+  #mayTruncateTo(to: Offset): boolean {
     return to >= this.#highWatermark || this.#committedMayBeLost;
   }
 

@@ -71,7 +71,7 @@ export interface LeaderReplicaOptions {
   /** A follower that lags for this long leaves the in-sync set. Usually 5,000. */
   readonly replicaLagMs: number;
   /**
-   * While this returns true, the high watermark does not advance. Call `LeaderReplica.released`
+   * While this returns true, the high watermark does not advance. Call `LeaderReplica.onWatermarkUnfrozen`
    * when the hold ends. Default: never held.
    */
   readonly isHeld?: () => boolean;
@@ -199,7 +199,7 @@ export class LeaderReplica {
   #move: PartitionState['move'];
   #pending: IsrProposal | undefined;
   /** The members of ISRs that this leader proposed without getting an answer. The controller may still apply them. */
-  readonly #doubtful = new Set<BrokerId>();
+  readonly #unconfirmedIsrMembers = new Set<BrokerId>();
   #minIsr: number;
   #racks: RackRule | undefined;
   #logEnd: Offset;
@@ -267,7 +267,7 @@ export class LeaderReplica {
     return this.#racks;
   }
   /** Whether an ISR of just these replicas would satisfy `min.insync.replicas` and `min.insync.racks`. */
-  areEnough(ids: readonly BrokerId[]): boolean {
+  satisfiesMinIsr(ids: readonly BrokerId[]): boolean {
     return isEnoughInSync(ids, Math.max(1, this.minIsr), this.#racks);
   }
   /**
@@ -275,11 +275,11 @@ export class LeaderReplica {
    * append (NOT_ENOUGH_REPLICAS).
    */
   get hasEnoughInSync(): boolean {
-    return this.areEnough(this.#isr) && this.#elr.length === 0;
+    return this.satisfiesMinIsr(this.#isr) && this.#elr.length === 0;
   }
   /** Whether the ISR would still be large enough for acks=all writes without this leader. */
   get isDispensable(): boolean {
-    return this.areEnough(this.#isr.filter((id) => id !== this.#options.localId));
+    return this.satisfiesMinIsr(this.#isr.filter((id) => id !== this.#options.localId));
   }
   /**
    * Whether this leader is sure that no record beyond its high watermark is committed. A new
@@ -296,7 +296,7 @@ export class LeaderReplica {
    * may therefore already be committing records.
    */
   get #mayBeRemoved(): boolean {
-    const isOpen = this.#pending !== undefined || this.#doubtful.size > 0;
+    const isOpen = this.#pending !== undefined || this.#unconfirmedIsrMembers.size > 0;
     return isOpen && this.#move?.to.includes(this.#options.localId) === false;
   }
 
@@ -411,7 +411,7 @@ export class LeaderReplica {
    * before no longer counts. To stay in the ISR, it must catch up within `RESTART_GRACE_MS` instead
    * of the usual lag time.
    */
-  restarted(brokerId: BrokerId, brokerEpoch: BrokerEpoch, nowMs: number): void {
+  onFollowerRestarted(brokerId: BrokerId, brokerEpoch: BrokerEpoch, nowMs: number): void {
     const follower = this.#followers.find((each) => each.brokerId === brokerId);
     if (follower === undefined || brokerEpoch <= follower.brokerEpoch) return;
     follower.brokerEpoch = brokerEpoch;
@@ -448,7 +448,7 @@ export class LeaderReplica {
     this.#spareDegraded(brokers, joining, leaving);
     // If the outcome of an earlier ISR proposal is unknown, propose even an unchanged ISR. That
     // increments the partition epoch, so the earlier proposal can no longer be applied.
-    const settles = this.#doubtful.size > 0;
+    const settles = this.#unconfirmedIsrMembers.size > 0;
     const handsOver =
       awaitsHandOver && nowMs >= this.#handOverNotBeforeMs && !this.#keepsMove(this.#isr);
     if (joining.length === 0 && leaving.length === 0 && !settles && !handsOver) return undefined;
@@ -491,7 +491,7 @@ export class LeaderReplica {
           !this.#offline.includes(id) &&
           brokers(id)?.fenced === false,
       );
-      const canSpare = others.length >= COPIES_MIN && this.areEnough(others);
+      const canSpare = others.length >= COPIES_MIN && this.satisfiesMinIsr(others);
       if (!canSpare) continue;
       if (!inSync) joining.splice(joining.indexOf(brokerId), 1);
       // Remove the follower only once all ISR members have contacted this leader. One that has not
@@ -511,7 +511,7 @@ export class LeaderReplica {
   }
 
   /** Handles the outcome of a proposal. Returns true if the high watermark advanced. */
-  isrOutcome(proposal: IsrProposal, outcome: IsrOutcome, nowMs: number): boolean {
+  onIsrOutcome(proposal: IsrProposal, outcome: IsrOutcome, nowMs: number): boolean {
     if (outcome.kind === 'accepted') {
       return this.#commit(outcome, nowMs);
     }
@@ -519,7 +519,7 @@ export class LeaderReplica {
     // proposal.
     if (outcome.kind === 'unknown' || this.#pending !== proposal) return false;
     if (outcome.kind === 'doubtful') {
-      for (const { brokerId } of proposal.isr) this.#doubtful.add(brokerId);
+      for (const { brokerId } of proposal.isr) this.#unconfirmedIsrMembers.add(brokerId);
     }
     this.#pending = undefined;
     this.#proposeNotBeforeMs = nowMs + PROPOSAL_PAUSE_MS;
@@ -547,13 +547,14 @@ export class LeaderReplica {
   }
 
   /** Call it when the high watermark is no longer frozen by `options.isHeld`. Returns true if it then advances. */
-  released(): boolean {
+  onWatermarkUnfrozen(): boolean {
     return this.#advance();
   }
 
   /** The time at which the ISR must next be checked, for example for a lagging follower; Infinity for never. */
   nextDeadlineMs(): number {
-    let next = this.#doubtful.size > 0 || this.isMoving ? this.#proposeNotBeforeMs : Infinity;
+    let next =
+      this.#unconfirmedIsrMembers.size > 0 || this.isMoving ? this.#proposeNotBeforeMs : Infinity;
     for (const follower of this.#followers) {
       if (!follower.inSync || follower.syncedEnd >= this.#logEnd) continue;
       next = Math.min(next, follower.lastCaughtUpMs + this.#options.replicaLagMs);
@@ -562,13 +563,13 @@ export class LeaderReplica {
   }
 
   /** Whether the partition is idle: all records are committed, and no ISR change is pending or expected. */
-  get isAtRest(): boolean {
+  get isIdle(): boolean {
     const isCommitted = this.hasEnoughInSync && this.#highWatermark === this.#logEnd;
     return isCommitted && this.#pending === undefined && this.nextDeadlineMs() === Infinity;
   }
 
   /** The replicas known to have everything below `offset` on stable storage. */
-  syncedOn(offset: Offset): BrokerId[] {
+  replicasSyncedTo(offset: Offset): BrokerId[] {
     const on: BrokerId[] = this.#syncedEnd >= offset ? [this.#options.localId] : [];
     for (const follower of this.#followers) {
       if (follower.syncedEnd >= offset) on.push(follower.brokerId);
@@ -592,7 +593,7 @@ export class LeaderReplica {
     this.#isr = isr;
     this.#elr = elr;
     this.#pending = undefined;
-    this.#doubtful.clear();
+    this.#unconfirmedIsrMembers.clear();
     this.#assertIsr();
     for (const follower of this.#followers) {
       const joins = !follower.inSync && isr.includes(follower.brokerId);
@@ -671,7 +672,7 @@ export class LeaderReplica {
       follower.inSync = this.#isr.includes(follower.brokerId);
       follower.holdsBack =
         follower.inSync ||
-        this.#doubtful.has(follower.brokerId) ||
+        this.#unconfirmedIsrMembers.has(follower.brokerId) ||
         (this.#pending?.isr.some(({ brokerId }) => brokerId === follower.brokerId) ?? false);
     }
   }

@@ -44,7 +44,7 @@ export class MinCommittedOffsets {
     { readonly report: MinOffsetReport; readonly heardMs: number }
   >();
 
-  heard(from: BrokerId, report: MinOffsetReport, nowMs: number): void {
+  onReport(from: BrokerId, report: MinOffsetReport, nowMs: number): void {
     const before = this.#reports.get(from)?.report;
     if (before !== undefined && isOlder(report, before)) return;
     this.#reports.set(from, { report, heardMs: nowMs });

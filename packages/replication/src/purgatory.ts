@@ -51,7 +51,7 @@ export class ProducePurgatory<Value> {
   }
 
   /** Removes all produces that wait for offsets up to `watermark`, in order. */
-  reach(watermark: Offset, done: (value: Value, endOffset: Offset) => void): void {
+  takeUpTo(watermark: Offset, done: (value: Value, endOffset: Offset) => void): void {
     for (;;) {
       const first = this.#queue[this.#head];
       if (first === undefined || first.endOffset > watermark) return;
@@ -150,7 +150,7 @@ export class FetchPurgatory<Key, Fetch extends WaitingFetch<Key>> {
    * Reports that `bytes` more bytes are readable in the partition `key`. Removes the waiting
    * fetches that now have their minimum size, and passes each to `done`.
    */
-  advanced(key: Key, bytes: number, done: (fetch: Fetch) => void): void {
+  onBytesReadable(key: Key, bytes: number, done: (fetch: Fetch) => void): void {
     const waiting = this.#byKey.get(key);
     if (waiting === undefined) return;
     for (const fetch of [...waiting]) {
@@ -163,7 +163,7 @@ export class FetchPurgatory<Key, Fetch extends WaitingFetch<Key>> {
 
   /** Removes all fetches that wait for `key`, because it has another leader or was deleted. */
   wake(key: Key, done: (fetch: Fetch) => void): void {
-    this.advanced(key, Infinity, done);
+    this.onBytesReadable(key, Infinity, done);
   }
 
   /** Removes all fetches whose deadlines have passed. */

@@ -22,7 +22,7 @@
  *     restored      reconciled: see `#step`                    verified    clear the mark
  *
  *     condition     event                                      next        effect
- *     usable        damage beyond repair: see `needOf`         needed      tell the operator
+ *     usable        damage beyond repair: see `neededRole`         needed      tell the operator
  *     usable,       the log has failed, or is given up         offline     leave the role, report
  *      needed
  *
@@ -31,13 +31,13 @@
  * The controller's side is in its `partition-commands.ts`.
  */
 import { assert } from '@relevo/base/assert';
-import type { DistanceDeps } from '@relevo/base/distance';
+import type { ConnectLatencyDeps } from '@relevo/base/distance';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import { isEnoughInSync } from '@relevo/base/in-sync';
 import type { RackRule } from '@relevo/base/in-sync';
 import { isAhead } from './divergence.ts';
-import type { StatedPosition } from './divergence.ts';
+import type { ReportedPosition } from './divergence.ts';
 import type { FollowerProgress } from './follower-replica.ts';
 import type { LeaderReplica, PartitionState } from './leader-replica.ts';
 
@@ -85,10 +85,10 @@ interface Verifying {
   readonly kind: 'verifying';
   readonly leader: Leadership;
   /** This replica's log end offset and last record epoch at the time when it became leader. */
-  readonly end: StatedPosition;
+  readonly end: ReportedPosition;
   readonly sinceMs: number;
   untilMs: number;
-  told: WaitNews | undefined;
+  told: LeaderWaitEvent | undefined;
 }
 
 interface Ineligible {
@@ -133,7 +133,7 @@ export type Leadership = Pick<
 >;
 
 /** The partition's current cluster metadata, and how far this replica has caught up with its leader. */
-export interface Situation {
+export interface PartitionSituation {
   readonly placement: Pick<PartitionState, 'replicas' | 'isr' | 'elr' | 'offline'> & {
     readonly leader: BrokerId;
   };
@@ -148,7 +148,7 @@ export interface Situation {
   readonly nowMs: number;
 }
 
-export interface FollowerEnd extends StatedPosition {
+export interface FollowerEnd extends ReportedPosition {
   /**
    * Whether the follower's log, when it was opened, ended at the offset recorded by its last clean
    * shutdown (`ReplicaState.hadCleanEnd`). Default: false.
@@ -181,7 +181,7 @@ export type SubscriptionEffect =
  * `mayLack` alone, the controller removes it from these sets, unless all their other members are
  * offline.
  */
-export interface Report {
+export interface ReplicaStatusReport {
   readonly offline: boolean;
   readonly mayLack: boolean;
 }
@@ -191,9 +191,9 @@ export interface Report {
  * replicas. `extended`: it waits longer, because a follower has more records. `over`: it has
  * stopped waiting, although some of those replicas are still unreachable.
  */
-export type WaitNews = 'extended' | 'over';
+export type LeaderWaitEvent = 'extended' | 'over';
 /** Whether the partition still needs a damaged replica as its leader, as a follower, or not at all. */
-export type Need = 'leads' | 'follows' | 'none';
+export type DamagedReplicaNeed = 'leads' | 'follows' | 'none';
 
 type Step = 'eligible' | 'ineligible' | 'leaves' | 'waits';
 
@@ -242,7 +242,7 @@ export class ReplicaState {
   #condition: Condition = USABLE;
   #hadCleanEnd = false;
 
-  constructor(localId: BrokerId, { roundTripMs = 0 }: DistanceDeps = {}) {
+  constructor(localId: BrokerId, { roundTripMs = 0 }: ConnectLatencyDeps = {}) {
     this.#localId = localId;
     this.#takeOverMs = TAKE_OVER_MS + TAKE_OVER_ROUND_TRIPS * roundTripMs;
   }
@@ -297,7 +297,7 @@ export class ReplicaState {
    * only eligible leader replicas may (`peers`). If others filled the ISR, the ELR would be
    * cleared, and a replica that still has the lost records could no longer be elected.
    */
-  admits(nowMs: number): 'any' | 'peers' {
+  whoMayJoinIsr(nowMs: number): 'any' | 'peers' {
     return this.#waitsForPeers(nowMs) ? 'peers' : 'any';
   }
 
@@ -305,7 +305,7 @@ export class ReplicaState {
    * Returns what the controller must be told about this replica, or undefined if there is nothing
    * to tell now.
    */
-  report(situation: Situation): Report | undefined {
+  report(situation: PartitionSituation): ReplicaStatusReport | undefined {
     const offline = this.#condition.kind === 'offline';
     const step = offline ? 'eligible' : this.#step(situation);
     if (step === 'waits') return undefined;
@@ -331,7 +331,7 @@ export class ReplicaState {
    *     follows, the others can never be enough   none: it would wait for ever
    *     follows, too few others are in sync       follows: new records are intact here
    */
-  needOf({ placement, minIsr, racks, isLive }: Situation): Need {
+  neededRole({ placement, minIsr, racks, isLive }: PartitionSituation): DamagedReplicaNeed {
     const localId = this.#localId;
     const { isr, elr, offline, leader, replicas } = placement;
     if (!isr.includes(localId) || offline.includes(localId)) return 'none';
@@ -362,7 +362,7 @@ export class ReplicaState {
    * records, may lead again. If so, returns true, and the caller must clear the mark on disk that
    * says that the log was truncated.
    */
-  reconciled(situation: Situation): boolean {
+  reconciled(situation: PartitionSituation): boolean {
     const state = this.#completeness;
     if (!isIneligible(state) || this.#step(situation) !== 'eligible') return false;
     this.#completeness = state.kind === 'restored' ? VERIFIED : UNVERIFIED;
@@ -392,7 +392,12 @@ export class ReplicaState {
    * Call it when the replica becomes leader. `end` has its log end offset and last epoch.
    * `acceptsLoss` is true if an operator has accepted that the log may lack records.
    */
-  beganToLead(leader: Leadership, end: StatedPosition, acceptsLoss: boolean, nowMs: number): void {
+  beganToLead(
+    leader: Leadership,
+    end: ReportedPosition,
+    acceptsLoss: boolean,
+    nowMs: number,
+  ): void {
     const { kind } = this.#completeness;
     if (kind === 'verified') return;
     assert(kind === 'unverified', 'only an eligible replica begins to lead', { kind });
@@ -466,7 +471,7 @@ export class ReplicaState {
    * whether that wait was extended or has timed out. Each change is returned only once, to be
    * logged.
    */
-  takeNews(nowMs: number): WaitNews | undefined {
+  takeWaitEvent(nowMs: number): LeaderWaitEvent | undefined {
     const state = this.#completeness;
     if (state.kind !== 'verifying' || !state.leader.hasHeardInSync) return undefined;
     const news = nowMs < state.untilMs ? 'extended' : 'over';
@@ -483,7 +488,7 @@ export class ReplicaState {
    * acknowledged records. Catching up with any other leader proves nothing, because both may lack
    * records.
    */
-  followed(isVerified: boolean): void {
+  onSubscriptionAccepted(isVerified: boolean): void {
     const state = this.#completeness;
     const { kind } = state;
     if (kind === 'verified') return;
@@ -520,7 +525,7 @@ export class ReplicaState {
    *     unclean elections are allowed                  leaves the ISR and ELR
    *     otherwise                                      reports itself offline, but stays in the ISR or ELR
    */
-  #step({ placement, progress, uncleanAllowed, nowMs }: Situation): Step {
+  #step({ placement, progress, uncleanAllowed, nowMs }: PartitionSituation): Step {
     const state = this.#completeness;
     if (!isIneligible(state)) return 'eligible';
     const localId = this.#localId;

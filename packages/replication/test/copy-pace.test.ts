@@ -1,6 +1,6 @@
 /** The pace against a model of a broker whose clients wait longer the faster it copies. */
 import { ClientLatency } from '#compiled/client-latency';
-import { CopyPace, GRANT_INTERVAL_MS } from '#compiled/copy-pace';
+import { CopyThrottle, GRANT_INTERVAL_MS } from '#compiled/copy-pace';
 import { expect, test } from 'vitest';
 
 const MIB = 2 ** 20;
@@ -8,20 +8,20 @@ const START_MS = 5000;
 
 /** Copies from the fifth second on. Returns the MiB of each second. */
 function copied(seconds: number, waitMs: (mibPerSecond: number, second: number) => number) {
-  const [latency, pace] = [new ClientLatency(), new CopyPace()];
+  const [latency, pace] = [new ClientLatency(), new CopyThrottle()];
   const mib = Array.from({ length: seconds }, () => 0);
   let recent = 0;
   for (let nowMs = 0; nowMs < seconds * 1000; nowMs += GRANT_INTERVAL_MS) {
     const second = Math.floor(nowMs / 1000);
     latency.observe(waitMs(recent, second), nowMs);
     if (nowMs < START_MS) continue;
-    pace.adjust(latency.strain(nowMs), nowMs, nowMs);
+    pace.adjust(latency.latencyRatio(nowMs), nowMs, nowMs);
     let bytes = 0;
     while (bytes < 100 * MIB) {
       const grant = pace.grant([], false, nowMs);
       if (grant === undefined) break;
       for (const budget of grant.budgets) budget.spend(grant.bytes);
-      latency.copying(grant.bytesPerSecond, nowMs);
+      latency.noteCopying(grant.bytesPerSecond, nowMs);
       bytes += grant.bytes;
     }
     recent = 0.7 * recent + (0.3 * (bytes / MIB) * 1000) / GRANT_INTERVAL_MS;

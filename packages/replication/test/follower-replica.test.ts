@@ -6,8 +6,12 @@ import {
   REFUSED_RETRY_MIN_MS,
   SUBSCRIPTION_TIMEOUT_MS,
 } from '#compiled/follower-replica';
-import type { LeaderStatement } from '#compiled/follower-replica';
-import { judgeFollower, judgePosition, truncationPoint } from '#compiled/divergence';
+import type { LeaderUpdate } from '#compiled/follower-replica';
+import {
+  checkFollowerDivergence,
+  compareWithLeaderLog,
+  truncationPoint,
+} from '#compiled/divergence';
 import { describe, expect, test } from 'vitest';
 import { ToyLog } from './toy-log.ts';
 
@@ -22,7 +26,7 @@ function logOf(...epochs: number[]): ToyLog {
   return log;
 }
 
-const statement = (change: Partial<LeaderStatement> = {}): LeaderStatement => ({
+const statement = (change: Partial<LeaderUpdate> = {}): LeaderUpdate => ({
   leaderEpoch: EPOCH,
   error: 'NONE',
   highWatermark: at(0),
@@ -44,7 +48,7 @@ function follower(log: ToyLog, highWatermark = 0, committedMayBeLost = false): F
 function subscribed(log: ToyLog, highWatermark = 0, committedMayBeLost = false): FollowerReplica {
   const replica = follower(log, highWatermark, committedMayBeLost);
   replica.attach();
-  replica.prepared(log, 0);
+  replica.onPrepared(log, 0);
   return replica;
 }
 
@@ -54,7 +58,7 @@ describe('a follower', () => {
     const replica = follower(log);
     expect(replica.attach()).toEqual({ kind: 'sync' });
     expect(replica.phase).toBe('preparing');
-    expect(replica.prepared(log, 0)).toMatchObject({
+    expect(replica.onPrepared(log, 0)).toMatchObject({
       kind: 'subscribe',
       position: { lastEpoch: 1 },
     });
@@ -108,7 +112,7 @@ describe('a follower', () => {
     expect(replica.receive(statement({ hasBatches: true }), log, 2)).toEqual({ kind: 'none' });
     log.truncate(2);
     expect(replica.truncated(at(2))).toEqual({ kind: 'sync' });
-    expect(replica.prepared(log, 3)).toMatchObject({ kind: 'subscribe' });
+    expect(replica.onPrepared(log, 3)).toMatchObject({ kind: 'subscribe' });
   });
 
   test('reports its own damage if the leader has all committed records with other epochs', () => {
@@ -156,17 +160,17 @@ describe('a follower', () => {
     const log = logOf(1);
     const replica = subscribed(log);
     expect(replica.deadlineMs).toBe(SUBSCRIPTION_TIMEOUT_MS);
-    expect(replica.deadline(SUBSCRIPTION_TIMEOUT_MS)).toEqual({ kind: 'sync' });
+    expect(replica.onDeadline(SUBSCRIPTION_TIMEOUT_MS)).toEqual({ kind: 'sync' });
     let now = SUBSCRIPTION_TIMEOUT_MS;
     const waits: number[] = [];
     for (let refusals = 0; refusals < 9; refusals++) {
-      replica.prepared(log, now);
+      replica.onPrepared(log, now);
       replica.receive(statement({ error: 'NOT_LEADER_OR_FOLLOWER' }), log, now);
       expect(replica.phase).toBe('refused');
       waits.push(replica.deadlineMs - now);
       now = replica.deadlineMs;
-      expect(replica.deadline(now - 1)).toEqual({ kind: 'none' });
-      expect(replica.deadline(now)).toEqual({ kind: 'sync' });
+      expect(replica.onDeadline(now - 1)).toEqual({ kind: 'none' });
+      expect(replica.onDeadline(now)).toEqual({ kind: 'sync' });
     }
     expect(waits[0]).toBe(REFUSED_RETRY_MIN_MS);
     expect(waits.at(-1)).toBe(REFUSED_RETRY_MAX_MS);
@@ -178,7 +182,7 @@ describe('a follower', () => {
     expect(replica.receive(statement({ hasBatches: true }), log, 1)).toEqual({ kind: 'append' });
     replica.appendFailed(1);
     expect(replica.receive(statement({ hasBatches: true }), log, 2)).toEqual({ kind: 'none' });
-    expect(replica.deadline(replica.deadlineMs)).toEqual({ kind: 'sync' });
+    expect(replica.onDeadline(replica.deadlineMs)).toEqual({ kind: 'sync' });
     replica.stop();
     replica.appendFailed(3);
     expect(replica.phase).toBe('stopped');
@@ -234,7 +238,7 @@ describe("a follower's log ends where that of the leader starts", () => {
     ['no records', -1, false, 'prefix'],
   ])('it has %s', (_, lastEpoch, isInSync, kind) => {
     const position = { lastEpoch: lastEpoch as LeaderEpoch, endOffset: at(3) };
-    expect(judgeFollower(leader, position, isInSync).kind).toBe(kind);
+    expect(checkFollowerDivergence(leader, position, isInSync).kind).toBe(kind);
   });
 });
 
@@ -242,7 +246,7 @@ describe('two logs diverge', () => {
   /** Truncates the follower's log until it is a prefix of the leader's; returns its end. */
   function walkBack(leader: ToyLog, mine: ToyLog): number {
     for (let round = 0; round < 20; round++) {
-      const verdict = judgePosition(leader, mine);
+      const verdict = compareWithLeaderLog(leader, mine);
       if (verdict.kind === 'prefix') return mine.endOffset;
       if (verdict.kind === 'outOfRange') return -1;
       mine.truncate(truncationPoint(mine, verdict.from));

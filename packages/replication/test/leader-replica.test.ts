@@ -83,7 +83,7 @@ describe('the high watermark', () => {
     expect(replica.highWatermark).toBe(12);
     expect(replica.synced(at(20))).toBe(true);
     expect(replica.highWatermark).toBe(15);
-    expect(replica.syncedOn(at(16))).toEqual([1, 2]);
+    expect(replica.replicasSyncedTo(at(16))).toEqual([1, 2]);
   });
 
   test('does not move below the minimum in-sync size', () => {
@@ -134,7 +134,7 @@ describe('the high watermark', () => {
     expect(replica.knowsLatest).toBe(true);
     const proposal = replica.proposeIsr(brokers(), 0) as IsrProposal;
     expect(replica.knowsLatest).toBe(knows);
-    replica.isrOutcome(proposal, { kind: 'doubtful' }, 0);
+    replica.onIsrOutcome(proposal, { kind: 'doubtful' }, 0);
     expect(replica.knowsLatest).toBe(knows);
     replica.applyState({ ...state(ids(1, 2), 22), move: { to } }, 2, 0);
     expect(replica.knowsLatest).toBe(true);
@@ -184,7 +184,7 @@ describe('the in-sync set', () => {
       isr: ids(1, 2),
       elr: [],
     } as const;
-    expect(replica.isrOutcome(proposal, outcome, 101 + LAG_MS)).toBe(true);
+    expect(replica.onIsrOutcome(proposal, outcome, 101 + LAG_MS)).toBe(true);
     expect(replica.highWatermark).toBe(11);
   });
 
@@ -266,10 +266,10 @@ describe('the in-sync set', () => {
     report(replica, 2, 11);
     expect(replica.highWatermark).toBe(10);
     if (proposal === undefined) throw new Error('a proposal was due');
-    replica.isrOutcome(proposal, { kind: 'unknown' }, 3);
+    replica.onIsrOutcome(proposal, { kind: 'unknown' }, 3);
     expect(replica.pendingProposal).toBe(proposal);
     expect(replica.proposeIsr(brokers(), 3), 'one at a time').toBeUndefined();
-    expect(replica.isrOutcome(proposal, { kind: 'refused' }, 4)).toBe(true);
+    expect(replica.onIsrOutcome(proposal, { kind: 'refused' }, 4)).toBe(true);
     expect(replica.highWatermark).toBe(11);
     report(replica, 3, 11);
     expect(replica.proposeIsr(brokers(), 4)).toBeUndefined();
@@ -291,7 +291,7 @@ describe('the in-sync set', () => {
       isr: ids(1, 2, 3),
       elr: [],
     } as const;
-    expect(replica.isrOutcome(proposal, late, 3)).toBe(false);
+    expect(replica.onIsrOutcome(proposal, late, 3)).toBe(false);
     expect(replica.isr).toEqual([1]);
     replica.applyState(state(ids(1, 2), 19), 2, 4);
     expect(replica.isr).toEqual([1]);
@@ -305,7 +305,7 @@ describe('the in-sync set', () => {
     replica.applyState(state(ids(1, 2), 22), 2, 2);
     const second = replica.proposeIsr(brokers(), 3);
     if (first === undefined || second === undefined) throw new Error('proposals were due');
-    replica.isrOutcome(first, { kind: 'refused' }, 4);
+    replica.onIsrOutcome(first, { kind: 'refused' }, 4);
     expect(replica.pendingProposal).toBe(second);
   });
 
@@ -316,7 +316,7 @@ describe('the in-sync set', () => {
     const growth = replica.proposeIsr(brokers(), 0);
     expect(members(growth)).toEqual([1, 2, 3]);
     if (growth === undefined) throw new Error('nothing was proposed');
-    replica.isrOutcome(growth, { kind: 'doubtful' }, 0);
+    replica.onIsrOutcome(growth, { kind: 'doubtful' }, 0);
     replica.appended(at(20), 1);
     replica.synced(at(20));
     report(replica, 2, 20);
@@ -328,7 +328,7 @@ describe('the in-sync set', () => {
     if (settling === undefined) throw new Error('nothing was proposed');
     const epoch = 21 as PartitionEpoch;
     const accepted = { kind: 'accepted', partitionEpoch: epoch, isr: ids(1, 2), elr: [] } as const;
-    expect(replica.isrOutcome(settling, accepted, PROPOSAL_PAUSE_MS)).toBe(true);
+    expect(replica.onIsrOutcome(settling, accepted, PROPOSAL_PAUSE_MS)).toBe(true);
     expect(replica.highWatermark).toBe(20);
     expect(replica.nextDeadlineMs()).toBe(Infinity);
   });
@@ -352,7 +352,7 @@ describe('the in-sync set', () => {
     replica.followerLeft(3 as BrokerId);
     replica.appended(at(12), 1);
     const accepted = { partitionEpoch: 21 as PartitionEpoch, isr: ids(1, 2, 3), elr: [] };
-    replica.isrOutcome(joining, { kind: 'accepted', ...accepted }, 2);
+    replica.onIsrOutcome(joining, { kind: 'accepted', ...accepted }, 2);
     expect(replica.nextDeadlineMs()).toBeLessThanOrEqual(2);
     expect(members(replica.proposeIsr(brokers(), 2))).toEqual([1, 2]);
   });
@@ -360,12 +360,12 @@ describe('the in-sync set', () => {
   test('keeps a member that has registered again, and drops it soon if it does not follow', () => {
     const replica = leader({}, ids(1, 2));
     report(replica, 2, 10);
-    replica.restarted(2 as BrokerId, 99 as BrokerEpoch, 1_000);
+    replica.onFollowerRestarted(2 as BrokerId, 99 as BrokerEpoch, 1_000);
     report(replica, 3, 10);
     expect(members(replica.proposeIsr(brokers([2]), 1_001))).toEqual([1, 2, 3]);
     const alone = leader({}, ids(1, 2));
     report(alone, 2, 10);
-    alone.restarted(2 as BrokerId, 99 as BrokerEpoch, 1_000);
+    alone.onFollowerRestarted(2 as BrokerId, 99 as BrokerEpoch, 1_000);
     expect(alone.proposeIsr(brokers(), 1_000 + RESTART_GRACE_MS - 1)).toBeUndefined();
     expect(members(alone.proposeIsr(brokers(), 1_000 + RESTART_GRACE_MS))).toEqual([1]);
   });

@@ -24,13 +24,13 @@ describe('the lowest offset that a group needs', () => {
     const minOffsets = new MinCommittedOffsets();
     const lowest = (): unknown => minOffsets.lowest(epochs(0, 3), 0);
     expect(lowest()).toEqual({ kind: 'unknown' });
-    minOffsets.heard(one, report({ 0: 0 }, 50), 0);
+    minOffsets.onReport(one, report({ 0: 0 }, 50), 0);
     expect(lowest()).toEqual({ kind: 'unknown' });
-    minOffsets.heard(two, report({ 1: 3 }, 20), 0);
+    minOffsets.onReport(two, report({ 1: 3 }, 20), 0);
     expect(lowest()).toEqual({ kind: 'known', offset: 20, group: 'at-20' });
-    minOffsets.heard(two, report({ 1: 3 }, undefined, { sequence: 2 }), 0);
+    minOffsets.onReport(two, report({ 1: 3 }, undefined, { sequence: 2 }), 0);
     expect(lowest()).toEqual({ kind: 'known', offset: 50, group: 'at-50' });
-    minOffsets.heard(one, report({ 0: 0 }, undefined, { sequence: 2 }), 0);
+    minOffsets.onReport(one, report({ 0: 0 }, undefined, { sequence: 2 }), 0);
     expect(lowest()).toEqual({ kind: 'none' });
   });
 
@@ -40,9 +40,9 @@ describe('the lowest offset that a group needs', () => {
 
   test('is unknown after a coordinator has moved, until the new one has reported', () => {
     const minOffsets = new MinCommittedOffsets();
-    minOffsets.heard(one, report({ 0: 5 }, 50), 0);
+    minOffsets.onReport(one, report({ 0: 5 }, 50), 0);
     expect(minOffsets.lowest(epochs(6), 0)).toEqual({ kind: 'unknown' });
-    minOffsets.heard(two, report({ 0: 6 }, 70), 0);
+    minOffsets.onReport(two, report({ 0: 6 }, 70), 0);
     // The old coordinator may have spoken for other groups, too.
     expect(minOffsets.lowest(epochs(6), 0)).toMatchObject({ offset: 50 });
     expect(minOffsets.lowest(epochs(6), MIN_OFFSET_EXPIRY_MS - 1)).toMatchObject({ offset: 50 });
@@ -50,7 +50,7 @@ describe('the lowest offset that a group needs', () => {
 
   test('is unknown when a coordinator has been silent for long', () => {
     const minOffsets = new MinCommittedOffsets();
-    minOffsets.heard(one, report({ 0: 0 }, 50), 1000);
+    minOffsets.onReport(one, report({ 0: 0 }, 50), 1000);
     expect(minOffsets.lowest(epochs(0), 999 + MIN_OFFSET_EXPIRY_MS)).toMatchObject({ offset: 50 });
     expect(minOffsets.lowest(epochs(0), 1000 + MIN_OFFSET_EXPIRY_MS)).toEqual({ kind: 'unknown' });
   });
@@ -58,11 +58,11 @@ describe('the lowest offset that a group needs', () => {
   test('does not change when a report arrives late', () => {
     const minOffsets = new MinCommittedOffsets();
     const lowest = (): unknown => minOffsets.lowest(epochs(0), 0);
-    minOffsets.heard(one, report({ 0: 0 }, 10, { sequence: 2 }), 0);
-    minOffsets.heard(one, report({ 0: 0 }, undefined, { sequence: 1 }), 0);
+    minOffsets.onReport(one, report({ 0: 0 }, 10, { sequence: 2 }), 0);
+    minOffsets.onReport(one, report({ 0: 0 }, undefined, { sequence: 1 }), 0);
     expect(lowest()).toMatchObject({ offset: 10 });
-    minOffsets.heard(one, report({ 0: 0 }, 30, { epoch: 2, sequence: 1 }), 0);
-    minOffsets.heard(one, report({ 0: 0 }, undefined, { sequence: 9 }), 0);
+    minOffsets.onReport(one, report({ 0: 0 }, 30, { epoch: 2, sequence: 1 }), 0);
+    minOffsets.onReport(one, report({ 0: 0 }, undefined, { sequence: 9 }), 0);
     expect(lowest()).toMatchObject({ offset: 30 });
   });
 });

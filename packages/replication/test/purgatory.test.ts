@@ -20,13 +20,13 @@ describe('waiting produces', () => {
             added += 1;
             if (watermark % 3 === 0) {
               const before = left.length;
-              purgatory.reach(at(watermark), (value) => left.push(value));
+              purgatory.takeUpTo(at(watermark), (value) => left.push(value));
               const now = left.slice(before);
               expect(now).toEqual([...now].sort((a, b) => a - b));
               expect(now.every((value) => value <= watermark)).toBe(true);
             }
           }
-          purgatory.reach(at(3000), (value) => left.push(value));
+          purgatory.takeUpTo(at(3000), (value) => left.push(value));
           expect(left).toHaveLength(added);
           expect(purgatory.size).toBe(0);
         },
@@ -48,14 +48,14 @@ describe('waiting produces', () => {
     purgatory.expire(300, (value) => gone.push(value));
     expect(gone).toEqual(['fast', 'middle']);
     expect(purgatory.earliestDeadlineMs).toBe(500);
-    purgatory.reach(at(9), (value) => gone.push(value));
+    purgatory.takeUpTo(at(9), (value) => gone.push(value));
     expect(gone).toEqual(['fast', 'middle', 'slow']);
   });
 
   test('all leave when leadership is lost', () => {
     const purgatory = new ProducePurgatory<number>();
     for (let offset = 1; offset <= 5; offset++) purgatory.add(at(offset), 9, offset);
-    purgatory.reach(at(2), () => {});
+    purgatory.takeUpTo(at(2), () => {});
     const rest: number[] = [];
     purgatory.drain((value) => rest.push(value));
     expect(rest).toEqual([3, 4, 5]);
@@ -81,12 +81,12 @@ describe('waiting fetches', () => {
     purgatory.add(small);
     purgatory.add(large);
     const woken: unknown[] = [];
-    purgatory.advanced('a', 60, (fetch) => woken.push(fetch));
+    purgatory.onBytesReadable('a', 60, (fetch) => woken.push(fetch));
     expect(woken).toEqual([small]);
-    purgatory.advanced('c', 1000, (fetch) => woken.push(fetch));
-    purgatory.advanced('b', 39, (fetch) => woken.push(fetch));
+    purgatory.onBytesReadable('c', 1000, (fetch) => woken.push(fetch));
+    purgatory.onBytesReadable('b', 39, (fetch) => woken.push(fetch));
     expect(woken).toEqual([small]);
-    purgatory.advanced('b', 1, (fetch) => woken.push(fetch));
+    purgatory.onBytesReadable('b', 1, (fetch) => woken.push(fetch));
     expect(woken).toEqual([small, large]);
     expect(purgatory.size).toBe(0);
   });

@@ -1,13 +1,13 @@
 import { defined } from '@relevo/base/assert';
 import { brokerId } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
-import type { StatedPosition } from '#compiled/divergence';
+import type { ReportedPosition } from '#compiled/divergence';
 import { ReplicaState } from '#compiled/replica-state';
-import type { FollowerEnd, Situation } from '#compiled/replica-state';
+import type { FollowerEnd, PartitionSituation } from '#compiled/replica-state';
 import { expect, test } from 'vitest';
 
 const ids = (members: readonly number[]) => members.map(brokerId);
-const at = (lastEpoch: number, endOffset: number): StatedPosition => ({
+const at = (lastEpoch: number, endOffset: number): ReportedPosition => ({
   lastEpoch: lastEpoch as LeaderEpoch,
   endOffset: endOffset as Offset,
 });
@@ -51,13 +51,13 @@ function play(script: string, roundTripMs = 0) {
     '4 has more': () => subscribes(4, at(2, 21)),
     '4 has more uncleanly': () => subscribes(4, at(2, 21), true),
     '2 has less': () => state.leaderIsBehind(brokerId(2)),
-    follows: () => state.followed(false),
-    'catches up': () => state.followed(true),
+    follows: () => state.onSubscriptionAccepted(false),
+    'catches up': () => state.onSubscriptionAccepted(true),
     'is alone': () => state.reconciled(situation({ isr: [1], leader: 1 })),
     'has peers': () => state.reconciled(situation({ isr: [1, 2], leader: 1 })),
     '5 s': () => (nowMs += 5_000),
     '10 s': () => (nowMs += 10_000),
-    news: () => state.takeNews(nowMs),
+    news: () => state.takeWaitEvent(nowMs),
     needed: () => state.keptInUse(),
     fails: () => state.failed({ reason: 'a test', cause: 'disk' }),
   };
@@ -74,7 +74,7 @@ interface Cluster {
   readonly leader: number;
 }
 
-function situation(cluster: Cluster & Partial<Situation>): Situation {
+function situation(cluster: Cluster & Partial<PartitionSituation>): PartitionSituation {
   const { isr, elr = [], offline = [], fenced = [], leader, ...more } = cluster;
   const sets = { replicas: ids([1, 2, 3]), isr: ids(isr), elr: ids(elr), offline: ids(offline) };
   return {
@@ -165,7 +165,10 @@ test.each([
   ['leads, hears 2, 5 s, 4 has more uncleanly, 5 s', true],
 ])('%s: appends, and admits any follower: %s', (script, may) => {
   const { state, nowMs } = play(script);
-  expect([state.mayAppend(nowMs), state.admits(nowMs)]).toEqual([may, may ? 'any' : 'peers']);
+  expect([state.mayAppend(nowMs), state.whoMayJoinIsr(nowMs)]).toEqual([
+    may,
+    may ? 'any' : 'peers',
+  ]);
 });
 
 /** Whether the mark is cleared, and what is reported. */
@@ -181,7 +184,7 @@ const STEPS = {
 const BEHIND_2 = 'leads, 2 has more';
 const FOLLOWS = { isr: [1, 2, 3], offline: [1], progress: 'caughtUp' } as const;
 
-test.each<[string, Cluster & Partial<Situation>, keyof typeof STEPS]>([
+test.each<[string, Cluster & Partial<PartitionSituation>, keyof typeof STEPS]>([
   ['opens', { isr: [1, 2], leader: 1 }, 'quiet'],
   ['torn, fails', { isr: [1, 2], leader: 2 }, 'offline'],
   ['fails', { isr: [2], offline: [1], leader: 2 }, 'quiet'],
@@ -237,7 +240,7 @@ test('at a distance, a replica that is behind waits longer for the one that has 
   expect([18_000, 19_000].map(returns)).toEqual([false, true]);
 });
 
-test.each<[Cluster & Partial<Situation>, string]>([
+test.each<[Cluster & Partial<PartitionSituation>, string]>([
   [{ isr: [1, 2], leader: 1 }, 'none'],
   [{ isr: [1], elr: [2], leader: 1 }, 'none'],
   [{ isr: [1], elr: [2], fenced: [2], leader: 1 }, 'leads'],
@@ -251,5 +254,5 @@ test.each<[Cluster & Partial<Situation>, string]>([
   [{ isr: [1, 2, 3], minIsr: 3, leader: 2 }, 'none'],
   [{ isr: [2], leader: 2 }, 'none'],
 ])('%j: a damaged replica is needed: %s', (cluster, need) => {
-  expect(play('opens').state.needOf(situation(cluster))).toBe(need);
+  expect(play('opens').state.neededRole(situation(cluster))).toBe(need);
 });

@@ -4,10 +4,10 @@
  */
 import { assert, defined } from '@relevo/base/assert';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch } from '@relevo/base/ids';
-import { judgePosition } from '#compiled/divergence';
-import type { StatedPosition } from '#compiled/divergence';
+import { compareWithLeaderLog } from '#compiled/divergence';
+import type { ReportedPosition } from '#compiled/divergence';
 import { FollowerReplica } from '#compiled/follower-replica';
-import type { FollowerEffect, LeaderStatement } from '#compiled/follower-replica';
+import type { FollowerEffect, LeaderUpdate } from '#compiled/follower-replica';
 import { LeaderReplica } from '#compiled/leader-replica';
 import type { BrokerView, IsrProposal, PartitionState } from '#compiled/leader-replica';
 import { ProducePurgatory } from '#compiled/purgatory';
@@ -26,9 +26,9 @@ interface Image extends PartitionState {
 }
 
 type ToLeader =
-  | { readonly kind: 'subscribe'; readonly epoch: LeaderEpoch; readonly at: StatedPosition }
+  | { readonly kind: 'subscribe'; readonly epoch: LeaderEpoch; readonly at: ReportedPosition }
   | { readonly kind: 'ack'; readonly epoch: LeaderEpoch; readonly end: Offset };
-type ToFollower = LeaderStatement & { readonly base: number; readonly entries: readonly Entry[] };
+type ToFollower = LeaderUpdate & { readonly base: number; readonly entries: readonly Entry[] };
 
 interface Link {
   /** Broker epoch of the follower when it connected. */
@@ -101,7 +101,7 @@ export class ToyCluster {
 
   passTime(ms: number): void {
     this.nowMs += ms;
-    for (const { follower, alive } of this.brokers) if (alive) follower?.deadline(this.nowMs);
+    for (const { follower, alive } of this.brokers) if (alive) follower?.onDeadline(this.nowMs);
   }
 
   append(id: number): void {
@@ -164,7 +164,7 @@ export class ToyCluster {
       return;
     }
     if (message.kind === 'subscribe') {
-      const verdict = judgePosition(broker.log, message.at);
+      const verdict = compareWithLeaderLog(broker.log, message.at);
       assert(verdict.kind !== 'outOfRange', 'the toy log is never out of range');
       if (verdict.kind === 'diverging') {
         from.link.toFollower.push({ ...said(leader), diverging: verdict.from });
@@ -227,7 +227,7 @@ export class ToyCluster {
     broker.image = next;
     for (const [member, { epoch }] of next.brokers) {
       if (old.brokers.get(member)?.epoch === epoch) continue;
-      broker.leader?.restarted(member, epoch, this.nowMs);
+      broker.leader?.onFollowerRestarted(member, epoch, this.nowMs);
     }
     if (next.leaderEpoch !== old.leaderEpoch) this.#become(broker);
     else if (broker.leader?.applyState(next, MIN_ISR, this.nowMs) === true) this.#watermark(broker);
@@ -266,7 +266,7 @@ export class ToyCluster {
     }
     const { leader } = from;
     if (!answerArrives || !from.alive || leader?.leaderEpoch !== proposal.leaderEpoch) return;
-    const moved = leader.isrOutcome(
+    const moved = leader.onIsrOutcome(
       proposal,
       stale
         ? { kind: 'unknown' }
@@ -498,7 +498,7 @@ export class ToyCluster {
   #watermark(broker: ToyBroker): void {
     const leader = defined(broker.leader, 'leader');
     broker.highWatermark = leader.highWatermark;
-    broker.waiting.reach(leader.highWatermark, ({ offset, entry }) => {
+    broker.waiting.takeUpTo(leader.highWatermark, ({ offset, entry }) => {
       const holders = this.brokers.filter(
         ({ log }) => log.syncedEnd > offset && holds(log, offset, entry),
       );
@@ -524,7 +524,7 @@ export class ToyCluster {
 
   #prepared(broker: ToyBroker, follower: FollowerReplica): void {
     const { lastEpoch, endOffset } = broker.log;
-    const effect = follower.prepared({ lastEpoch, endOffset }, this.nowMs);
+    const effect = follower.onPrepared({ lastEpoch, endOffset }, this.nowMs);
     assert(effect.kind === 'subscribe' && broker.link !== undefined, 'subscribes', { ...effect });
     broker.link.sent = -1;
     broker.link.toLeader.push({

@@ -91,7 +91,7 @@ export class ConnectionLimiter {
    * Records activity on a client connection that does not use gRPC. Returns false if clients have
    * too many connections, and this one must be closed.
    */
-  used(peer: string): boolean {
+  noteActivity(peer: string): boolean {
     const from = this.#connections.get(peer);
     if (from === undefined) return true;
     const refusal = this.#admit(peer, from);
@@ -119,8 +119,8 @@ export class ConnectionLimiter {
   }
 
   /** Records that the peer has authenticated as a cluster node, which exempts it from the connection limits. */
-  proved(peer: string): void {
-    this.#descriptors?.proved(peer);
+  markClusterNode(peer: string): void {
+    this.#descriptors?.markClusterNode(peer);
     const from = this.#connections.get(peer);
     if (from !== undefined) this.#assign(from, 'node');
   }
@@ -181,7 +181,7 @@ export class ConnectionLimiter {
       this.#clientCalls += 1;
     }
     if (from === undefined) return undefined;
-    if (audience === 'cluster' && from.of === 'unknown') this.#descriptors?.calledCluster(peer);
+    if (audience === 'cluster' && from.of === 'unknown') this.#descriptors?.noteClusterCall(peer);
     from.calls += 1;
     if (audience === 'client') from.clientCalls += 1;
     return undefined;

@@ -23,7 +23,7 @@ import type { CodecLibrary, FindNative } from './codec-libraries.ts';
 import { gzipMembersSize } from './gzip-members.ts';
 import { readLz4Frame } from './lz4-frame.ts';
 import { nativeLibrary } from './native-library.ts';
-import { zstdFits } from './zstd-frame.ts';
+import { zstdFitsWithin } from './zstd-frame.ts';
 
 const gzip = promisify<Uint8Array, zlib.ZlibOptions, Buffer>(zlib.gzip);
 const gunzip = promisify<Uint8Array, zlib.ZlibOptions, Buffer>(zlib.gunzip);
@@ -58,7 +58,8 @@ export function createCodecs(findNative: FindNative): CompressionCodecs {
         return (await lz4()).decompress(frame, maxBytes);
       }
       case 'zstd':
-        if (!(await zstdFits(bytes, maxBytes, options.onProblem))) throw tooLarge(type, maxBytes);
+        if (!(await zstdFitsWithin(bytes, maxBytes, options.onProblem)))
+          throw tooLarge(type, maxBytes);
         return (await zstd()).decompress(bytes, maxBytes);
     }
   }

@@ -1,6 +1,6 @@
 /** What in a data directory is Relevo's, and whether this user may write to it. */
 import { readdirSync, statSync } from 'node:fs';
-import { shellWord } from '@relevo/base/shell-words';
+import { quoteForShell } from '@relevo/base/shell-words';
 
 /** The directory that a file system keeps at its root for `fsck`. Only root can read it. */
 export const LOST_AND_FOUND = 'lost+found';
@@ -10,12 +10,12 @@ export const dataEntries = (directory: string): string[] =>
   readdirSync(directory).filter((name) => name !== LOST_AND_FOUND);
 
 /** Says that `path` belongs to another user, and how to take over the data directory that it is in. */
-export function otherOwnerText(path: string, directory: string): string {
+export function wrongOwnerText(path: string, directory: string): string {
   const { uid, gid } = statSync(path);
   const own = `${process.getuid?.()}:${process.getgid?.()}`;
   const cause = uid === 0 && path !== directory ? ', as after a start with sudo' : '';
   return (
     `user ${own} cannot write to ${path}, which belongs to ${uid}:${gid}${cause}: change the owner ` +
-    `(chown -R ${own} ${shellWord(directory)})`
+    `(chown -R ${own} ${quoteForShell(directory)})`
   );
 }

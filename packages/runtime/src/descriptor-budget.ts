@@ -87,12 +87,12 @@ export class DescriptorBudget {
    * Notes a call of a cluster service. In a cluster without a secret, that is all that shows a node.
    * Anybody can make one, so it is believed only of a limited number of connections.
    */
-  calledCluster(peer: string): void {
-    if (this.#nodes.size < this.#reserve) this.proved(peer);
+  noteClusterCall(peer: string): void {
+    if (this.#nodes.size < this.#reserve) this.markClusterNode(peer);
   }
 
   /** Counts the connection from this host:port as another node's. */
-  proved(peer: string): void {
+  markClusterNode(peer: string): void {
     const socket = this.#byPeer.get(keyOf(peer));
     if (socket === undefined) return;
     this.#newcomers.delete(socket);

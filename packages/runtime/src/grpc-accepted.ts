@@ -4,7 +4,7 @@ import { ConnectionHolds } from '@relevo/base/connection-holds';
 import type { Audience, Origin } from '@relevo/base/ports';
 import type { ConnectionLimiter } from './client-limits.ts';
 import { CONCURRENT_CALLS_MAX } from './grpc-options.ts';
-import { Pings } from './grpc-pings.ts';
+import { KeepalivePinger } from './grpc-pings.ts';
 
 interface AcceptedOptions {
   readonly origin: Origin;
@@ -32,19 +32,19 @@ export class AcceptedConnection {
     this.#session = session;
     this.#clients = clients;
     this.#announced = announced;
-    const pings = new Pings({
+    const pings = new KeepalivePinger({
       onAnswer: () => {
-        this.holds.heard();
+        this.holds.onPingAnswered();
         this.#announce();
       },
       onSilence: (silentMs) => {
-        if (this.holds.outlast(silentMs)) return;
+        if (this.holds.shouldKeepAlive(silentMs)) return;
         pings.stop();
         session.destroy();
         disconnect();
       },
     });
-    pings.use(session);
+    pings.setSession(session);
     session.once('close', () => pings.stop());
     this.closed = new Promise((resolve) => session.once('close', resolve));
     this.#announce();

@@ -242,8 +242,8 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
         if (this.#connection && answer.get(NODE_HEADER).length > 0)
           this.#connection.confirmedNode = node;
         this.#reader ??= this.readFrom(call, MESSAGE_BYTES_MAX);
-        this.#connection?.runsOn(http2StreamOf(call).session);
-        this.#connection?.heard();
+        this.#connection?.setSession(http2StreamOf(call).session);
+        this.#connection?.noteActivity();
       },
       onReceiveMessage: (message: Buffer) => this.onBytes(message),
       onReceiveStatus: (status) => this.#onStatus(status),
@@ -265,8 +265,8 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
     else this.#call.startRead();
   }
 
-  protected override delivering(): void {
-    this.#connection?.heard();
+  protected override beforeDelivery(): void {
+    this.#connection?.noteActivity();
     this.#connection?.verify(this.#options.node);
   }
 
@@ -277,7 +277,7 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
     else {
       const callback = (): void => {
         this.#writer = directWriterOf(call);
-        this.#connection?.runsOn(http2StreamOf(call).session);
+        this.#connection?.setSession(http2StreamOf(call).session);
         done();
       };
       call.sendMessageWithContext({ callback }, messages.subarray(HEADER_BYTES));
@@ -305,12 +305,12 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
     this.finish(undefined);
   }
 
-  protected override undecodable(error: unknown): RpcError {
+  protected override decodeError(error: unknown): RpcError {
     const { address } = this.#options;
     return new RpcError('INTERNAL', `${address}: malformed answer: ${messageOf(error)}`);
   }
 
-  protected override released(): void {
+  protected override onFinished(): void {
     this.#deadlineTimer?.cancel();
     this.#deferred.length = 0;
     this.#connection?.remove(this);
@@ -324,7 +324,7 @@ class ClientStream<In, Out> extends GrpcStream<In, Out> {
   #onStatus(status: StatusObject): void {
     const error = fromGrpcStatus(status, this.#options.address);
     // A Relevo error code proves that the peer has answered, even if it sent no response headers.
-    if (error?.code !== undefined) this.#connection?.heard();
+    if (error?.code !== undefined) this.#connection?.noteActivity();
     this.#connection?.verify(this.#options.node);
     // The peer checks our certificate only in the TLS handshake. Close the connection, so that a
     // corrected certificate or CA list takes effect.

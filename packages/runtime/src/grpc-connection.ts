@@ -24,7 +24,7 @@ import {
   RESET_TIMEOUT_MS,
   SILENCE_MS,
 } from './grpc-options.ts';
-import { Watchdog } from './grpc-watchdog.ts';
+import { CallWatchdog } from './grpc-watchdog.ts';
 import type { CallLimit } from './grpc-watchdog.ts';
 import { addressesOf, lastAddressesOf, probe } from './host-addresses.ts';
 import type { TlsConnect } from './tls-connect.ts';
@@ -73,7 +73,7 @@ export class GrpcConnection {
   #isResolving = false;
   #attempts: Attempt[] = [];
   #connected: Attempt | undefined;
-  #watchdog: Watchdog | undefined;
+  #watchdog: CallWatchdog | undefined;
   #probeMs: number = SILENCE_MS;
   /** The start time of the most recent call. It is reset to undefined whenever the peer sends anything. */
   #unansweredSinceMs: number | undefined;
@@ -136,12 +136,12 @@ export class GrpcConnection {
   }
 
   /** Sets the connection's HTTP/2 session. A call must supply it, since grpc-js exposes it only on calls. */
-  runsOn(session: Http2Session | undefined): void {
+  setSession(session: Http2Session | undefined): void {
     this.#watchdog?.use(session);
   }
 
   /** Notes that the peer has sent something. */
-  heard(): void {
+  noteActivity(): void {
     this.#unansweredSinceMs = undefined;
   }
 
@@ -197,7 +197,7 @@ export class GrpcConnection {
     const attempt = { ip, channel: this.#openChannel(ip), startMs: performance.now() };
     this.#attempts.push(attempt);
     attempt.channel.getConnectivityState(true);
-    this.#follow(attempt);
+    this.#watchAttempt(attempt);
     return true;
   }
 
@@ -221,14 +221,14 @@ export class GrpcConnection {
   }
 
   /** Watches the state of a connection attempt, and reacts when it connects, fails or disconnects. */
-  #follow(attempt: Attempt): void {
+  #watchAttempt(attempt: Attempt): void {
     const { channel } = attempt;
     const state = channel.getConnectivityState(false);
     const isDropped = attempt !== this.#connected && !this.#attempts.includes(attempt);
     if (this.#ended || isDropped) return;
-    // Wait a tick: `#follow` may close the channel, which is unsafe inside this grpc-js callback.
+    // Wait a tick: `#watchAttempt` may close the channel, which is unsafe inside this grpc-js callback.
     channel.watchConnectivityState(state, Infinity, () =>
-      process.nextTick(() => this.#follow(attempt)),
+      process.nextTick(() => this.#watchAttempt(attempt)),
     );
     if (attempt === this.#connected) this.close();
     else if (state === READY) {
@@ -249,8 +249,8 @@ export class GrpcConnection {
     }
   }
 
-  #watch(ip: string): Watchdog {
-    return new Watchdog({
+  #watch(ip: string): CallWatchdog {
+    return new CallWatchdog({
       calls: () => this.#calls.size,
       isPeerAlive: () => connects(this.#openChannel(ip)),
       onDead: (why) => this.#fail(`the connection to ${this.#address} broke: ${why}`),

@@ -49,19 +49,19 @@ const method = <Kind extends Route['kind']>(
 /** How often the node's readiness is polled while a gRPC `Health/Watch` stream is open. */
 const WATCH_INTERVAL_MS = 250;
 
-export interface DescribeOptions {
+export interface ReflectionOptions {
   /** Whether the node is ready. The gRPC health service reports this as SERVING or NOT_SERVING for all services. */
   readonly isReady: () => boolean;
 }
 
-interface DescribeDeps extends DescribeOptions {
+interface DescribeDeps extends ReflectionOptions {
   readonly logger: Logger;
   /** Loads the health and reflection handlers. Default: they are imported from their npm packages. */
   readonly load?: typeof loadHandlers;
 }
 
 /** Creates the gRPC health and reflection routes, which report on the client-facing services in `routes`. */
-export function describingRoutes(
+export function healthAndReflectionRoutes(
   routes: readonly Route[],
   { logger, isReady, load = loadHandlers }: DescribeDeps,
 ): readonly Route[] {

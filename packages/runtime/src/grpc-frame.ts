@@ -19,12 +19,12 @@ export class Frame {
   static encode<Message>(codec: Codec<Message>, message: Message): Frame {
     let bytes: Buffer | undefined;
     const encoded = codec.encode(message, (length) => {
-      bytes = asBuffer(memory.take(HEADER_BYTES + length));
+      bytes = asBuffer(memory.acquire(HEADER_BYTES + length));
       return bytes.subarray(HEADER_BYTES);
     });
     if (bytes === undefined) {
       // The codec returned existing bytes instead of asking for a buffer, so copy them.
-      bytes = asBuffer(memory.take(HEADER_BYTES + encoded.length));
+      bytes = asBuffer(memory.acquire(HEADER_BYTES + encoded.length));
       bytes.set(encoded, HEADER_BYTES);
     }
     return new Frame(bytes);
@@ -39,6 +39,6 @@ export class Frame {
 
   /** Returns the frame's buffer to the pool. Call it only after the message was sent. */
   release(): void {
-    memory.give(this.#bytes);
+    memory.release(this.#bytes);
   }
 }

@@ -69,7 +69,7 @@ interface CallFactory {
  * Stops grpc-js from adding gRPC's 5-byte prefix to the outgoing messages of a call, for which it
  * would copy each message. Our own code writes that prefix instead.
  */
-export function withoutHeaders(call: ServerInterceptingCallInterface): void {
+export function disableMessageFraming(call: ServerInterceptingCallInterface): void {
   const internal = call as unknown as { serializeMessage?: (message: Buffer) => Buffer };
   assert(typeof internal.serializeMessage === 'function', SAME_LAYOUT);
   internal.serializeMessage = (message) => message;

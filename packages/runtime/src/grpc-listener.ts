@@ -28,14 +28,14 @@ import type {
   StreamEvents,
   UnaryHandler,
 } from '@relevo/base/ports';
-import type { ThreadBudget, Turnstile } from '@relevo/base/thread-budget';
+import type { ThreadBudget, RequestGate } from '@relevo/base/thread-budget';
 import type { ConnectionLimiter } from './client-limits.ts';
 import { AcceptedConnection } from './grpc-accepted.ts';
 import {
   http2StreamOf,
   watchConnections,
   widenStreamWindows,
-  withoutHeaders,
+  disableMessageFraming,
 } from './grpc-internals.ts';
 import {
   CANCEL_FLUSH_MS,
@@ -46,7 +46,7 @@ import {
   WINDOW_BYTES,
   NODE_HEADER,
 } from './grpc-options.ts';
-import { isExpected, toGrpcStatus, toRpcError } from './grpc-status.ts';
+import { isExpectedFailure, toGrpcStatus, toRpcError } from './grpc-status.ts';
 import { GrpcStream } from './grpc-stream.ts';
 import { RequestMemoryPool } from './request-memory-pool.ts';
 import type { LargeMessage } from './request-memory-pool.ts';
@@ -210,7 +210,7 @@ export class GrpcListener implements Listener {
   #intercept(path: string, call: ServerInterceptingCallInterface): ServerInterceptingCall {
     const route = this.#routes.get(path);
     if (route === undefined) return new ServerInterceptingCall(call);
-    return new TakenCall(call, () => {
+    return new InterceptedCall(call, () => {
       const address = call.getPeer();
       const connection = this.#accepted.get(http2StreamOf(call).session);
       const context: CallContext = {
@@ -220,7 +220,7 @@ export class GrpcListener implements Listener {
         listener: this.#name,
         principal: ANONYMOUS,
         arrivedMs: performance.now(),
-        onProved: () => this.#clients.proved(address),
+        onProved: () => this.#clients.markClusterNode(address),
         ...(connection && { hold: connection.holds.of(() => taken) }),
       };
       const { audience } = route.method;
@@ -291,7 +291,7 @@ function neverCalled(): never {
 }
 
 /** An intercepted call that runs our callback `take` instead of grpc-js's normal handling. */
-class TakenCall extends ServerInterceptingCall {
+class InterceptedCall extends ServerInterceptingCall {
   readonly #take: () => void;
 
   constructor(call: ServerInterceptingCallInterface, take: () => void) {
@@ -319,7 +319,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   readonly #logger: Logger;
   readonly #onReleased: () => void;
   readonly #disconnect: () => void;
-  readonly #turnstile: Turnstile;
+  readonly #turnstile: RequestGate;
   /** The name of this call's method in the event-loop usage statistics, such as `gRPC Produce/Stream`. */
   readonly #requestName: string;
   /** True until the `ThreadBudget` gives this call the event-loop time to start. */
@@ -348,11 +348,11 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     this.#disconnect = disconnect;
     const { path } = route.method;
     this.#requestName = `gRPC ${path.slice(path.lastIndexOf('.') + 1)}`;
-    this.#turnstile = threadBudget.turnstile(() => (this.#isNew ? this.#begin() : this.wake()));
+    this.#turnstile = threadBudget.requestGate(() => (this.#isNew ? this.#begin() : this.wake()));
   }
 
   start(arrivals: RequestMemoryPool): void {
-    withoutHeaders(this.#call);
+    disableMessageFraming(this.#call);
     this.#takeTurns(arrivals);
     this.#call.start({
       onReceiveMetadata: (metadata) => {
@@ -386,8 +386,8 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     this.#guard(() => this.#admit(this.#context));
   }
 
-  protected override inTurn(deliver: () => void): boolean {
-    if (this.#route.method.audience === 'cluster') return super.inTurn(deliver);
+  protected override deliverInTurn(deliver: () => void): boolean {
+    if (this.#route.method.audience === 'cluster') return super.deliverInTurn(deliver);
     const hasTurn = this.#hasTurn(this.#requestName);
     if (hasTurn) deliver();
     return hasTurn;
@@ -445,7 +445,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     });
   }
 
-  protected override delivering(): void {
+  protected override beforeDelivery(): void {
     this.#endTurn?.();
     this.#endTurn = undefined;
   }
@@ -520,8 +520,8 @@ class ServerCall extends GrpcStream<unknown, unknown> {
 
   protected override peerEnded(): void {
     if (this.#route.kind === 'bidi') {
-      if (this.tellHalfClose()) return;
-      this.tellEnd(undefined);
+      if (this.emitHalfClose()) return;
+      this.emitEnd(undefined);
       // End the server's side too, because gRPC clients in other languages wait for that.
       this.end();
     } else if (!this.#requested) {
@@ -530,7 +530,7 @@ class ServerCall extends GrpcStream<unknown, unknown> {
   }
 
   protected override handlerFailed(thrown: unknown): void {
-    if (!isExpected(thrown)) {
+    if (!isExpectedFailure(thrown)) {
       this.#logger.error('rpc handler failed', {
         method: this.#route.method.path,
         peer: this.#context.address,
@@ -562,12 +562,12 @@ class ServerCall extends GrpcStream<unknown, unknown> {
     this.#call.sendStatus(toGrpcStatus(error));
   }
 
-  protected override undecodable(error: unknown): RpcError {
+  protected override decodeError(error: unknown): RpcError {
     const what = `malformed request to ${this.#route.method.path}: ${messageOf(error)}`;
     return new RpcError('INVALID_ARGUMENT', what, { code: 'INVALID_REQUEST' });
   }
 
-  protected override released(): void {
+  protected override onFinished(): void {
     this.#endTurn?.();
     this.#onReleased();
   }

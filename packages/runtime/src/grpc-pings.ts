@@ -11,7 +11,7 @@ interface PingEvents {
   onSilence(silentMs: number): void;
 }
 
-export class Pings {
+export class KeepalivePinger {
   /** The HTTP/2 session to ping. Until it is set, no ping can be sent, and the peer counts as silent. */
   #session: Http2Session | undefined;
   readonly #events: PingEvents;
@@ -24,14 +24,14 @@ export class Pings {
     this.#rest();
   }
 
-  use(session: Http2Session): void {
+  setSession(session: Http2Session): void {
     this.#session = session;
     if (this.#isWaiting) this.send();
   }
 
   /** Sends a ping now. `onAnswer` is called when this ping is acknowledged, and not for earlier ones. */
   send(onAnswer?: () => void): void {
-    if (!this.#isWaiting) this.#wait(SILENCE_MS);
+    if (!this.#isWaiting) this.#awaitReply(SILENCE_MS);
     if (this.#session === undefined || this.#session.destroyed) return;
     this.#session.ping((error) => {
       if (error) return;
@@ -55,10 +55,10 @@ export class Pings {
    * Waits for a ping's reply. It counts short timer ticks instead of reading the clock, so that
    * time during which this process was blocked does not count towards the timeout.
    */
-  #wait(silentMs: number): void {
+  #awaitReply(silentMs: number): void {
     this.#isWaiting = true;
     this.#after(SILENCE_MS, () => {
-      this.#wait(silentMs + SILENCE_MS);
+      this.#awaitReply(silentMs + SILENCE_MS);
       if (silentMs >= KEEPALIVE_TIMEOUT_MS) this.#events.onSilence(silentMs);
     });
   }

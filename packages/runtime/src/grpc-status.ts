@@ -21,7 +21,7 @@ const TOO_LARGE = /^Received message larger than max/;
 const NO_FREE_STREAM = /^Bandwidth exhausted/;
 
 /** Whether this is an expected failure. Anything else that a handler throws is a bug. */
-export const isExpected = (thrown: unknown): boolean =>
+export const isExpectedFailure = (thrown: unknown): boolean =>
   thrown instanceof RpcError || thrown instanceof ApiError;
 
 /** The error that the caller gets when a handler throws. */
@@ -71,16 +71,18 @@ export function fromGrpcStatus(
     return new RpcError(nameOf(code), details, { code: relevoCode, detail });
   }
   if (code === grpcStatus.RESOURCE_EXHAUSTED && TOO_LARGE.test(details)) {
-    return new RpcError(nameOf(code), plain(details, address), { code: 'MESSAGE_TOO_LARGE' });
+    return new RpcError(nameOf(code), shortenConnectionError(details, address), {
+      code: 'MESSAGE_TOO_LARGE',
+    });
   }
   if (code === grpcStatus.RESOURCE_EXHAUSTED && NO_FREE_STREAM.test(details))
     return new RpcError('UNAVAILABLE', `${address}: the connection had no room for another call`);
   const status = isBroken(code, details) ? 'UNAVAILABLE' : nameOf(code);
-  return new RpcError(status, plain(details, address));
+  return new RpcError(status, shortenConnectionError(details, address));
 }
 
 /** Shortens the messages of grpc-js about failed connections. */
-function plain(details: string, address: string): string {
+function shortenConnectionError(details: string, address: string): string {
   const reason = /Last error: (?:Error: )?(.*?)(?: \(\S+Z\))?\. Resolution note/.exec(details)?.[1];
   if (reason === 'Failed to connect') return `the connection to ${address} broke while connecting`;
   if (reason !== undefined) return `cannot connect to ${address}: ${reason}`;

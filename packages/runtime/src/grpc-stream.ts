@@ -8,7 +8,7 @@
 import type { Readable } from 'node:stream';
 import { RpcError } from '@relevo/base/ports';
 import type { Codec, MessageStream, StreamEvents } from '@relevo/base/ports';
-import { Allowance } from './stream-allowance.ts';
+import { StreamTimeBudget } from './stream-allowance.ts';
 import { Frame } from './grpc-frame.ts';
 import { http2StreamOf, replaceDecoder } from './grpc-internals.ts';
 import { MESSAGE_BYTES_MAX, STREAM_QUEUE_BYTES, WRITE_AHEAD_BYTES } from './grpc-options.ts';
@@ -38,11 +38,11 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   #reading = false;
   #paused = false;
   /** True while message delivery is suspended because the stream has used up its event-loop time. */
-  #resting = false;
-  readonly #allowance = new Allowance(() => this.wake());
+  #isDeliverySuspended = false;
+  readonly #allowance = new StreamTimeBudget(() => this.wake());
   #delivering = false;
   /** Received messages that have not been delivered yet, for example because we are paused. */
-  #held: Buffer[] = [];
+  #undelivered: Buffer[] = [];
   #source: Readable | undefined;
   /** Whether the peer has finished sending. The handler is told only after it has received all buffered messages. */
   #peerEnded = false;
@@ -66,7 +66,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   /** Ends the call on both sides. */
   protected abstract abort(error: RpcError): void;
   /** The error for a message that cannot be decoded. */
-  protected abstract undecodable(error: unknown): RpcError;
+  protected abstract decodeError(error: unknown): RpcError;
   /** The peer has ended and all its messages have been delivered. May be called more than once. */
   protected abstract peerEnded(): void;
   /** Called when one of the stream's event handlers, such as `onMessage`, has thrown. */
@@ -74,9 +74,9 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   /** Whether the connection is up. Until then only one message may be written: grpc-js buffers no more. */
   protected abstract isConnected(): boolean;
   /** Called just before a received message is passed to the handler. */
-  protected delivering(): void {}
+  protected beforeDelivery(): void {}
   /** Delivers a message, subject to the limit on event-loop time. Returns false if delivery must pause. */
-  protected inTurn(deliver: () => void): boolean {
+  protected deliverInTurn(deliver: () => void): boolean {
     return this.#allowance.use(deliver);
   }
   /** A hook that is called when the queue of outgoing messages grows or shrinks. */
@@ -85,7 +85,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
     return STREAM_QUEUE_BYTES;
   }
   /** Called once, after the stream has finished. */
-  protected abstract released(): void;
+  protected abstract onFinished(): void;
 
   // ---------------------------------------------------------------------------------- MessageStream
 
@@ -144,14 +144,14 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   }
 
   protected wake(): void {
-    this.#resting = false;
+    this.#isDeliverySuspended = false;
     this.#deliver();
   }
 
   /** Reads a call's messages with our own decoder instead of grpc-js's. Call it before any data arrives. */
   protected readFrom(call: object, bytesMax: number): MessageReader {
     const reader = new MessageReader(bytesMax, (message) => {
-      if (!this.#finished) this.#held.push(message);
+      if (!this.#finished) this.#undelivered.push(message);
     });
     replaceDecoder(call, reader);
     this.#source = http2StreamOf(call);
@@ -170,7 +170,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   protected onBytes(bytes: Buffer): void {
     this.#reading = false;
     if (this.#finished) return;
-    this.#held.push(bytes);
+    this.#undelivered.push(bytes);
     this.#deliver();
   }
 
@@ -182,7 +182,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
   }
 
   /** Tells the `onHalfClose` handler that the peer has finished sending. Returns false if there is no handler. */
-  protected tellHalfClose(): boolean {
+  protected emitHalfClose(): boolean {
     const events = this.#events;
     if (events?.onHalfClose === undefined) return false;
     if (this.#halfCloseTold) return true;
@@ -195,7 +195,7 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
     return true;
   }
 
-  protected tellEnd(error: RpcError | undefined): void {
+  protected emitEnd(error: RpcError | undefined): void {
     if (this.#endTold) return;
     this.#endTold = true;
     this.#events?.onEnd(error);
@@ -209,9 +209,9 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
     this.#queueStart = 0;
     this.#queuedBytes = 0;
     this.#writingBytes = 0;
-    this.#held = [];
-    this.released();
-    process.nextTick(() => this.tellEnd(error));
+    this.#undelivered = [];
+    this.onFinished();
+    process.nextTick(() => this.emitEnd(error));
   }
 
   // ---------------------------------------------------------------------------------------- reading
@@ -221,8 +221,9 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
     if (this.#delivering) return;
     this.#delivering = true;
     try {
-      while (!this.#paused && !this.#resting && !this.#finished) {
-        if (this.#held.length > 0) this.#resting = !this.inTurn(this.#deliverOne);
+      while (!this.#paused && !this.#isDeliverySuspended && !this.#finished) {
+        if (this.#undelivered.length > 0)
+          this.#isDeliverySuspended = !this.deliverInTurn(this.#deliverOne);
         else if (this.#reading || this.#peerEnded) break;
         else {
           this.#reading = true;
@@ -233,21 +234,21 @@ export abstract class GrpcStream<In, Out> implements MessageStream<Out> {
       this.#delivering = false;
     }
     if (this.#finished) return;
-    if (this.#held.length > 0) {
+    if (this.#undelivered.length > 0) {
       this.#reading = false;
       this.#source?.pause();
-    } else if (this.#peerEnded && !this.#paused && !this.#resting) this.peerEnded();
+    } else if (this.#peerEnded && !this.#paused && !this.#isDeliverySuspended) this.peerEnded();
   }
 
   readonly #deliverOne = (): void => {
-    const bytes = this.#held.shift();
+    const bytes = this.#undelivered.shift();
     if (bytes === undefined) return;
-    this.delivering();
+    this.beforeDelivery();
     let message: In;
     try {
       message = this.#decoder.decode(bytes);
     } catch (error) {
-      this.cancel(this.undecodable(error));
+      this.cancel(this.decodeError(error));
       return;
     }
     try {

@@ -2,8 +2,8 @@
 import type { Logger, Route, Transport } from '@relevo/base/ports';
 import type { ThreadBudget } from '@relevo/base/thread-budget';
 import { ConnectionLimiter } from './client-limits.ts';
-import { describingRoutes } from './grpc-describe.ts';
-import type { DescribeOptions } from './grpc-describe.ts';
+import { healthAndReflectionRoutes } from './grpc-describe.ts';
+import type { ReflectionOptions } from './grpc-describe.ts';
 import { GrpcDialer, splitAddress } from './grpc-dialer.ts';
 import { GrpcListener } from './grpc-listener.ts';
 import type { ListenPorts } from './listen-ports.ts';
@@ -14,7 +14,7 @@ export interface GrpcTransportOptions {
   /** Logs handlers that fail with anything other than an ApiError or RpcError. */
   readonly logger: Logger;
   /** Adds health checks and reflection to each listener. Default: none. */
-  readonly describe?: DescribeOptions | undefined;
+  readonly describe?: ReflectionOptions | undefined;
   /** Limits the connections and calls of clients. Default: a new limiter with `CLIENT_LIMITS`. */
   readonly clients?: ConnectionLimiter;
   /** Shares the event loop's time among clients. Default: each listener has its own budget. */
@@ -38,7 +38,7 @@ export class GrpcTransport extends GrpcDialer implements Transport {
     splitAddress(address);
     const { logger, describe, listenPorts, threadBudget = createThreadBudget() } = this.#options;
     const served = describe
-      ? [...routes, ...describingRoutes(routes, { ...describe, logger })]
+      ? [...routes, ...healthAndReflectionRoutes(routes, { ...describe, logger })]
       : routes;
     return GrpcListener.open({
       address,

@@ -9,7 +9,7 @@
 import type { Http2Session } from 'node:http2';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { SILENCE_MS } from './grpc-options.ts';
-import { Pings } from './grpc-pings.ts';
+import { KeepalivePinger } from './grpc-pings.ts';
 
 /** A longer gap between two checks means that the process was frozen or blocked. */
 const FROZEN_MS = 2000;
@@ -32,9 +32,9 @@ interface Watched {
   onCallLimit(facts: CallLimit): void;
 }
 
-export class Watchdog {
+export class CallWatchdog {
   readonly #watched: Watched;
-  readonly #pings: Pings;
+  readonly #pings: KeepalivePinger;
   readonly #timer: NodeJS.Timeout;
   #session: Http2Session | undefined;
   /** When the watchdog last ran. It is wall-clock time, because the monotonic clock may miss a machine's freeze. */
@@ -45,7 +45,7 @@ export class Watchdog {
 
   constructor(watched: Watched) {
     this.#watched = watched;
-    this.#pings = new Pings({
+    this.#pings = new KeepalivePinger({
       onSilence: (silentMs) => this.#giveUp(`no answer to a ping for ${silentMs} ms`),
     });
     this.#timer = setInterval(() => this.#check(), SILENCE_MS).unref();
@@ -54,7 +54,7 @@ export class Watchdog {
   use(session: Http2Session | undefined): void {
     if (session === undefined || session === this.#session) return;
     this.#session = session;
-    this.#pings.use(session);
+    this.#pings.setSession(session);
   }
 
   stop(): void {

@@ -6,7 +6,7 @@
 import { PerformanceObserver, constants } from 'node:perf_hooks';
 import type { NodeGCPerformanceDetail, PerformanceEntry } from 'node:perf_hooks';
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
-import { budgetWithin } from '@relevo/base/memory-share';
+import { scaledMemoryBudget } from '@relevo/base/memory-share';
 import { heapLimitBytes } from './heap-limit.ts';
 
 type Collection = PerformanceEntry & { readonly detail: NodeGCPerformanceDetail };
@@ -36,11 +36,11 @@ export class HeapGrowth {
 
   /** `memoryBytes` is the memory that the process may use. */
   constructor(memoryBytes: number = Infinity) {
-    this.#busyBytesMax = budgetWithin(memoryBytes, BUSY_GROWTH_BYTES_MAX);
+    this.#busyBytesMax = scaledMemoryBudget(memoryBytes, BUSY_GROWTH_BYTES_MAX);
   }
 
   /** Call this after each full GC. Returns by how many percent the heap may grow before the next one. */
-  collected(nowMs: number, liveBytes: number): number {
+  afterFullGc(nowMs: number, liveBytes: number): number {
     this.#recentMs = this.#recentMs.filter((ms) => nowMs - ms < BUSY_WITHIN_MS);
     const isLoading = liveBytes >= this.#liveBytes * LOADING_FACTOR;
     if (!isLoading) this.#recentMs.push(nowMs);
@@ -96,7 +96,7 @@ export function adaptHeapGrowth(memoryBytes: number = Infinity): void {
   new PerformanceObserver((list) => {
     for (const { detail, startTime } of list.getEntries() as Collection[]) {
       if (detail.kind === constants.NODE_PERFORMANCE_GC_MAJOR)
-        allow(growth.collected(startTime, getHeapStatistics().used_heap_size));
+        allow(growth.afterFullGc(startTime, getHeapStatistics().used_heap_size));
     }
   }).observe({ entryTypes: ['gc'] });
 }

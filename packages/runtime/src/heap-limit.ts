@@ -17,11 +17,11 @@ const YOUNG_BYTES_MIN = 3 * MIB;
  */
 export function heapLimitBytes(): number {
   const bothBytes = getHeapStatistics().heap_size_limit;
-  return Math.min(bothBytes, chosenHeapBytes() ?? bothBytes - youngBytes(bothBytes));
+  return Math.min(bothBytes, configuredHeapBytes() ?? bothBytes - youngBytes(bothBytes));
 }
 
 /** The heap limit that the user has set with a flag of Node.js, if any. */
-export function chosenHeapBytes(): number | undefined {
+export function configuredHeapBytes(): number | undefined {
   const percent = flag('max.old.space.size.percentage');
   const memoryBytes = Math.min(process.constrainedMemory() || Infinity, totalmem());
   return Math.floor((percent * memoryBytes) / 100) || flag('max.old.space.size') * MIB || undefined;

@@ -20,7 +20,7 @@ interface ClientError {
 }
 
 /** Answers a request with a problem, and closes its connection. */
-export function refuse(response: ServerResponse, ...refusal: Refusal): void {
+export function rejectRequest(response: ServerResponse, ...refusal: Refusal): void {
   const [status] = refusal;
   if (status === 503) response.setHeader('retry-after', '1');
   response.statusCode = status;
@@ -29,7 +29,7 @@ export function refuse(response: ServerResponse, ...refusal: Refusal): void {
 }
 
 /** Answers bytes that Node.js cannot parse as a request, and closes their connection. */
-export function refuseUnparsed(error: ClientError, socket: Socket): void {
+export function rejectUnparsableRequest(error: ClientError, socket: Socket): void {
   const isMalformed = error.code?.startsWith('HPE_') === true;
   if (socket.writable && (isMalformed || error.code === 'ERR_HTTP_REQUEST_TIMEOUT')) {
     const refusal: Refusal = isMalformed

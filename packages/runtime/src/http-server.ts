@@ -5,7 +5,7 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import type { Origin } from '@relevo/base/ports';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { ConnectionLimiter } from './client-limits.ts';
-import { HEADER_BYTES_MAX, refuse, refuseUnparsed } from './http-refusals.ts';
+import { HEADER_BYTES_MAX, rejectRequest, rejectUnparsableRequest } from './http-refusals.ts';
 import type { PromMetrics } from './metrics.ts';
 import { hostOf } from './proxy-header.ts';
 import type { SharedPort } from './shared-port.ts';
@@ -62,15 +62,15 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
     // Node.js and fastify would refuse these requests without naming the cause.
     http: { maxHeaderSize: HEADER_BYTES_MAX, requireHostHeader: false },
     return503OnClosing: false,
-    clientErrorHandler: refuseUnparsed,
+    clientErrorHandler: rejectUnparsableRequest,
     frameworkErrors: (_: Error, __: FastifyRequest, reply: FastifyReply) => passOn(reply),
   });
   app.server.on('checkExpectation', (_, response) =>
-    refuse(response, 417, 'the header Expect can only be 100-continue: leave it out'),
+    rejectRequest(response, 417, 'the header Expect can only be 100-continue: leave it out'),
   );
   app.addHook('onRequest', ({ is404, raw }, reply, next) => {
     if (raw.httpVersion === '1.1' && raw.headers.host === undefined)
-      return refuse(reply.hijack().raw, 400, 'HTTP/1.1 needs the header Host: add it');
+      return rejectRequest(reply.hijack().raw, 400, 'HTTP/1.1 needs the header Host: add it');
     return is404 ? passOn(reply) : next();
   });
   const refusalOf = async ({ socket, headers }: FastifyRequest): Promise<unknown> =>
@@ -147,12 +147,12 @@ function passingOn(
     // An EventSource gives up after any error status, but reconnects after a broken connection.
     if (refusal !== undefined && request.headers.accept === 'text/event-stream')
       return void request.socket.destroy();
-    if (refusal !== undefined) return refuse(raw, 503, refusal.message, refusal.code);
+    if (refusal !== undefined) return rejectRequest(raw, 503, refusal.message, refusal.code);
     request.socket.setTimeout(SILENCE_MS);
     (handler ??= create()).then(
       (handle) => handle(request.raw, raw, originOf(request.socket)),
       (error: unknown) =>
-        refuse(
+        rejectRequest(
           raw,
           500,
           `the HTTP API cannot be loaded: ${messageOf(error)}`,
@@ -165,7 +165,7 @@ function passingOn(
 function noRoute(reply: FastifyReply): void {
   const detail =
     'this port serves only GET /metrics, /healthz and /readyz: for the HTTP API, use a broker that has http.api=true';
-  refuse(reply.hijack().raw, 404, detail, 'RESOURCE_NOT_FOUND');
+  rejectRequest(reply.hijack().raw, 404, detail, 'RESOURCE_NOT_FOUND');
 }
 
 function statusOf(refusal: unknown): number {

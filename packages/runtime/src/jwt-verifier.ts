@@ -8,7 +8,7 @@ import type { IncomingMessage } from 'node:http';
 import { text as textOf } from 'node:stream/consumers';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { Logger, TokenClaims, TokenVerifier } from '@relevo/base/ports';
-import { savedText } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/saved-text';
 import type { JSONWebKeySet, JWTVerifyGetKey } from 'jose';
 import { certificatesIn, pemText } from './tls-files.ts';
 
@@ -134,7 +134,7 @@ export class JwtVerifier implements TokenVerifier {
 }
 
 async function textAt(url: URL, caFile: string): Promise<string> {
-  if (url.protocol === 'file:') return savedText(await readFile(url));
+  if (url.protocol === 'file:') return decodeTextFile(await readFile(url));
   if (caFile !== '') return textWithCa(url, authoritiesIn(caFile));
   const response = await fetch(url, {
     signal: AbortSignal.timeout(LOAD_TIMEOUT_MS),

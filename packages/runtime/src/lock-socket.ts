@@ -12,7 +12,7 @@ import {
 import { createServer, type Server } from 'node:net';
 import process from 'node:process';
 import { Worker } from 'node:worker_threads';
-import { STAT_OF_PIPE } from './stat-of-pipe.ts';
+import { PIPE_STAT_OPTIONS } from './stat-of-pipe.ts';
 
 const SOCKET = '.lock.socket';
 /** How often to try to bind the lock socket. A failed attempt removes the socket of a dead process. */
@@ -110,7 +110,7 @@ const ASK = `
 `;
 
 const inodeOf = (path: string): bigint | undefined =>
-  statSync(path, { ...STAT_OF_PIPE, throwIfNoEntry: false })?.ino;
+  statSync(path, { ...PIPE_STAT_OPTIONS, throwIfNoEntry: false })?.ino;
 
 /** Removes a stale socket. If another process has replaced it in the meantime, the new one is restored. */
 function discard(path: string, stale: bigint | undefined): void {

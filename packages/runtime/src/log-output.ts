@@ -12,7 +12,7 @@
 import { constants, fstatSync, openSync, write, writeSync } from 'node:fs';
 import { isatty } from 'node:tty';
 import { isMainThread } from 'node:worker_threads';
-import { STAT_OF_PIPE } from './stat-of-pipe.ts';
+import { PIPE_STAT_OPTIONS } from './stat-of-pipe.ts';
 
 /** The most text that waits for a slow output, in characters. */
 const QUEUED_LENGTH_MAX = 8 * 1024 * 1024;
@@ -53,7 +53,7 @@ export class LogOutput {
   readonly #queue: string[] = [];
   #queuedLength = 0;
   /** What the last write has left over. It goes out before anything else. */
-  #rest: Chunk | undefined;
+  #unwritten: Chunk | undefined;
   #unreportedLines = 0;
   #reason = '';
   /** Whether the output ends in the middle of a line. */
@@ -129,8 +129,8 @@ export class LogOutput {
   }
 
   #next(): Chunk | undefined {
-    const rest = this.#rest;
-    this.#rest = undefined;
+    const rest = this.#unwritten;
+    this.#unwritten = undefined;
     if (rest !== undefined) return rest;
     if (this.#unreportedLines > 0) return this.#report();
     const text = this.#queue.shift();
@@ -154,12 +154,12 @@ export class LogOutput {
 
   #wrote({ bytes, reports }: Chunk, written: number): void {
     if (written > 0) this.#isTorn = bytes[written - 1] !== NEWLINE;
-    if (written < bytes.length) this.#rest = { bytes: bytes.subarray(written), reports };
+    if (written < bytes.length) this.#unwritten = { bytes: bytes.subarray(written), reports };
   }
 
   #failed(chunk: Chunk, error: NodeJS.ErrnoException): Outcome {
     if (error.code === 'EAGAIN') {
-      this.#rest = chunk;
+      this.#unwritten = chunk;
       return 'busy';
     }
     this.#unreportedLines += chunk.reports;
@@ -187,7 +187,7 @@ function nonBlockingOf(fd: number): number | undefined {
   if (process.platform === 'win32') return undefined;
   let isPipe = false;
   try {
-    const stats = fstatSync(fd, STAT_OF_PIPE);
+    const stats = fstatSync(fd, PIPE_STAT_OPTIONS);
     isPipe = stats.isFIFO() || stats.isSocket();
     // A descriptor of its own keeps its mode, whatever other processes do with the inherited one.
     if (stats.isFIFO() || isatty(fd))

@@ -10,7 +10,7 @@ import { createRequire } from 'node:module';
 import { pino, stdSerializers, stdTimeFunctions } from 'pino';
 import type { Logger as Pino } from 'pino';
 import type { LogFields, Logger } from '@relevo/base/ports';
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import { logOutput } from './log-output.ts';
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'silent';
@@ -35,7 +35,9 @@ export function createLogger(options: LoggerOptions = {}): ClosableLogger {
   const { level = 'info', pretty = false, to = 'stderr' } = options;
   const fd = to === 'stderr' ? 2 : 1;
   const output = logOutput(fd);
-  const format = pretty ? prettyFormat(fd) : (line: string): string => printable(line, '\n');
+  const format = pretty
+    ? prettyFormat(fd)
+    : (line: string): string => escapeControlCharacters(line, '\n');
   const root = pino(
     {
       // Let pino pass everything. `PinoLogger` filters, so that a level change reaches child
@@ -61,7 +63,7 @@ const prettyInput = (line: string): string =>
   `${JSON.stringify(JSON.parse(line), (key, value: unknown) => {
     if (typeof value !== 'string') return value;
     const parts = key === 'stack' ? value.split(/\n(?= {4}at )/) : [value];
-    return parts.map((part) => printable(part)).join('\n');
+    return parts.map((part) => escapeControlCharacters(part)).join('\n');
   })}\n`;
 
 /** Returns the function that turns a line of JSON into a readable one. */

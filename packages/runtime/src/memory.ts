@@ -1,4 +1,4 @@
-import { budgetWithin } from '@relevo/base/memory-share';
+import { scaledMemoryBudget } from '@relevo/base/memory-share';
 import type { Memory } from '@relevo/base/ports';
 
 /** The smallest buffer size that is pooled. Smaller buffers are cheaper to allocate anew. */
@@ -34,10 +34,10 @@ export class NodeMemory implements Memory {
 
   /** Keeps fewer unused buffers if the process may use only `memoryBytes`. */
   fitInto(memoryBytes: number): void {
-    this.#freeBytesMax = budgetWithin(memoryBytes, FREE_BYTES_MAX);
+    this.#freeBytesMax = scaledMemoryBudget(memoryBytes, FREE_BYTES_MAX);
   }
 
-  take(length: number): Uint8Array {
+  acquire(length: number): Uint8Array {
     if (!isReused(length)) return newBytes(length);
     // Round up to a power of two, so that the pool is likely to have a free block of that size.
     const size = 2 ** Math.ceil(Math.log2(length));
@@ -48,7 +48,7 @@ export class NodeMemory implements Memory {
     return new Uint8Array(block, 0, length);
   }
 
-  give({ buffer, length }: Uint8Array): void {
+  release({ buffer, length }: Uint8Array): void {
     if (!isReused(length) || !(buffer instanceof ArrayBuffer)) return;
     this.#free.push(buffer);
     this.#freeBytes += buffer.byteLength;

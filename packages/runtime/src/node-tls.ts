@@ -9,7 +9,7 @@ import type { Server, TLSSocket } from 'node:tls';
 import type { CertificateExpiry, Logger, TlsPeer } from '@relevo/base/ports';
 import { tlsConnect } from './tls-connect.ts';
 import type { TlsConnect } from './tls-connect.ts';
-import { endOf, isSignedBy, subjectOf } from './tls-files.ts';
+import { validUntilMs, isSignedBy, subjectOf } from './tls-files.ts';
 import type { TlsMaterial, TlsSettings } from './tls-files.ts';
 import { TlsRenewal } from './tls-renewal.ts';
 
@@ -51,10 +51,10 @@ export class NodeTls {
   expiry(): CertificateExpiry[] {
     const { chain, authorities } = this.#files.material;
     const issuers = authorities.filter(({ publicKey }) => chain.at(-1)?.verify(publicKey));
-    const own = { kind: 'certificate', expiresMs: Math.min(...chain.map(endOf)) };
+    const own = { kind: 'certificate', expiresMs: Math.min(...chain.map(validUntilMs)) };
     return issuers.length === 0
       ? [own]
-      : [own, { kind: 'ca', expiresMs: Math.max(...issuers.map(endOf)) }];
+      : [own, { kind: 'ca', expiresMs: Math.max(...issuers.map(validUntilMs)) }];
   }
 
   /** Does the server's side of a handshake. If it fails, the socket is closed and `accepted` is not called. */

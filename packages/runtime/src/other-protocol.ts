@@ -3,10 +3,10 @@ import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { splitAddress } from './grpc-dialer.ts';
 import {
-  HTTP2_QUESTION,
-  KAFKA_QUESTION,
-  isHttp2Answer,
-  isKafkaAnswer,
+  HTTP2_PROBE,
+  KAFKA_PROBE,
+  isHttp2Response,
+  isKafkaResponse,
 } from './protocol-questions.ts';
 import type { TlsConnect } from './tls-connect.ts';
 
@@ -14,21 +14,21 @@ const ANSWER_MS_MAX = 3_000;
 const ANSWER_BYTES = 'HTTP/1.1 200'.length;
 
 /** Detects whether an address serves Kafka's protocol or HTTP instead of gRPC. Undefined if not, or if unsure. */
-export async function otherProtocolAt(
+export async function detectOtherProtocol(
   address: string,
   tls: TlsConnect | undefined,
 ): Promise<'Kafka' | 'HTTP' | undefined> {
   const ask = (question: Buffer | string): Promise<Buffer> => firstAnswer(address, question, tls);
-  const first = await ask(HTTP2_QUESTION);
+  const first = await ask(HTTP2_PROBE);
   // A Kafka server does not answer the HTTP/2 preface, and an HTTP/1 server sends a status line.
   // Any other reply rules out both.
   if (first.length > 0 && !String(first).startsWith('HTTP/')) return undefined;
   const readiness = `GET /readyz HTTP/1.1\r\nhost: ${address}\r\n\r\n`;
-  const isKafka = isKafkaAnswer(await ask(KAFKA_QUESTION));
+  const isKafka = isKafkaResponse(await ask(KAFKA_PROBE));
   // A 5xx status proves nothing: a proxy or a starting broker can send it on a gRPC port too.
   if (!isKafka && !/^HTTP\/1\.[01] [1-4]/.test(String(await ask(readiness)))) return undefined;
   // Try HTTP/2 again: a port for several protocols may have begun to serve gRPC in the meantime.
-  if (isHttp2Answer(await ask(HTTP2_QUESTION))) return undefined;
+  if (isHttp2Response(await ask(HTTP2_PROBE))) return undefined;
   return isKafka ? 'Kafka' : 'HTTP';
 }
 

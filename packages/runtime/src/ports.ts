@@ -5,7 +5,7 @@ import type { ClientLimits } from './client-limits.ts';
 import { CryptoRandom, NodeTimers, SystemClock } from './clock.ts';
 import { crc32c } from './crc32c.ts';
 import { cryptography } from './cryptography.ts';
-import type { DescribeOptions } from './grpc-describe.ts';
+import type { ReflectionOptions } from './grpc-describe.ts';
 import { systemDisk } from './windows-disk.ts';
 import { hmacSha256 } from './hmac.ts';
 import { droppedLogLines } from './log-output.ts';
@@ -21,7 +21,7 @@ import { DescriptorBudget, descriptorLimit } from './descriptor-budget.ts';
 export interface PortsOptions {
   readonly logger?: LoggerOptions;
   /** Adds health checks and reflection to each listener. Default: none. */
-  readonly describe?: DescribeOptions | undefined;
+  readonly describe?: ReflectionOptions | undefined;
   /** Limits for clients. They are read at each use, so they may change. Default: `CLIENT_LIMITS`. */
   readonly clientLimits?: ClientLimits;
   /** Keeps clients within the process's limit of open files. Only for a process that is one broker. Default: false. */

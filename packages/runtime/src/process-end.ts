@@ -11,7 +11,7 @@ export interface ProcessEnd {
   /** Resolves with the name of the first SIGTERM or SIGINT; a second one ends the process at once. */
   readonly stopSignal: Promise<string>;
   /** Call this when the log says why the process ends. Any other exit is logged as unexpected. */
-  explained(): void;
+  markExplained(): void;
 }
 
 export function watchProcessEnd(logger: ClosableLogger): ProcessEnd {
@@ -54,5 +54,5 @@ export function watchProcessEnd(logger: ClosableLogger): ProcessEnd {
     };
     process.on('SIGTERM', ask).on('SIGINT', ask);
   });
-  return { stopSignal, explained: () => void (isExplained = true) };
+  return { stopSignal, markExplained: () => void (isExplained = true) };
 }

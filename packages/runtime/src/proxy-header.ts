@@ -8,7 +8,7 @@
  * See https://www.haproxy.org/download/3.2/doc/proxy-protocol.txt
  */
 
-export interface ToldAddresses {
+export interface ProxiedAddresses {
   /** host:port of the client. */
   readonly peer: string;
   /** The host:port of the load balancer to which the client has connected. */
@@ -19,7 +19,7 @@ export interface ProxyHeader {
   /** The size of the PROXY header, or 0 if the connection does not start with one. */
   readonly bytes: number;
   /** The addresses in the header. Undefined if there are none, as in a load balancer's health check. */
-  readonly told: ToldAddresses | undefined;
+  readonly told: ProxiedAddresses | undefined;
 }
 
 const NONE: ProxyHeader = { bytes: 0, told: undefined };

@@ -20,7 +20,7 @@ import { splitAddress } from './grpc-dialer.ts';
 import { cannotListen } from './listen-error.ts';
 import type { NodeTls } from './node-tls.ts';
 import { hostOf, readProxyHeader } from './proxy-header.ts';
-import type { ToldAddresses } from './proxy-header.ts';
+import type { ProxiedAddresses } from './proxy-header.ts';
 
 export type Protocol = 'gRPC' | 'HTTP' | 'Kafka' | ProtocolMatcher;
 
@@ -28,7 +28,11 @@ export type Protocol = 'gRPC' | 'HTTP' | 'Kafka' | ProtocolMatcher;
  * Hands a new connection to a protocol's server. The socket is paused, and its first bytes are
  * still unread. If it began with a PROXY protocol header, `told` has that header's addresses.
  */
-export type TakeSocket = (socket: Socket, told: ToldAddresses | undefined, origin: Origin) => void;
+export type TakeSocket = (
+  socket: Socket,
+  told: ProxiedAddresses | undefined,
+  origin: Origin,
+) => void;
 
 export interface PortTls {
   readonly node: NodeTls;
@@ -150,7 +154,7 @@ export class SharedPort {
     // Each port gets its own queue, so that handshakes of nodes do not wait behind those of
     // clients.
     const request = `TLS handshake at ${this.address}`;
-    await this.#options.tls?.threadBudget.turn({ ...NO_CLIENT, host }, request);
+    await this.#options.tls?.threadBudget.waitForTurn({ ...NO_CLIENT, host }, request);
     this.#queued.delete(socket);
   }
 

@@ -17,10 +17,10 @@ import { splitAddress } from './grpc-dialer.ts';
 import { cannotListen } from './listen-error.ts';
 import type { ListenPorts } from './listen-ports.ts';
 import { addressText, hostOf, readProxyHeader } from './proxy-header.ts';
-import type { ToldAddresses } from './proxy-header.ts';
+import type { ProxiedAddresses } from './proxy-header.ts';
 import { SharedPort } from './shared-port.ts';
 import type { TakeSocket } from './shared-port.ts';
-import { asksFor, webSocketServer } from './web-sockets.ts';
+import { matchesWebSocketRequest, webSocketServer } from './web-sockets.ts';
 import type { Upgrade } from './web-sockets.ts';
 
 /** With more queued bytes than this, `send` returns false. */
@@ -58,7 +58,7 @@ export class NodeSockets implements Sockets {
       const upgraded =
         webSocket &&
         shared.serve(
-          asksFor(isAlone ? undefined : webSocket.subprotocols),
+          matchesWebSocketRequest(isAlone ? undefined : webSocket.subprotocols),
           this.#upgrading(webSocket, accept, open),
         );
       const direct = shared.serve(
@@ -179,7 +179,7 @@ function watchUse(socket: NetSocket, peer: string, clients: ConnectionLimiter): 
     const nowMs = performance.now();
     if (nowMs < notedMs + USED_EVERY_MS) return;
     notedMs = nowMs;
-    if (!clients.used(peer)) socket.destroy();
+    if (!clients.noteActivity(peer)) socket.destroy();
   });
 }
 
@@ -212,7 +212,7 @@ const addressOf = (host: string | undefined, port: number | undefined): string =
  * The state of a connection's PROXY protocol header: none is expected, one may still come, or it
  * was already read and had these addresses.
  */
-type Opening = 'none' | 'unread' | ToldAddresses;
+type Opening = 'none' | 'unread' | ProxiedAddresses;
 
 class Connection implements Socket {
   readonly origin: Origin;
@@ -256,7 +256,7 @@ class Connection implements Socket {
     return this.#isProxied;
   }
 
-  #tell({ peer, local }: ToldAddresses): void {
+  #tell({ peer, local }: ProxiedAddresses): void {
     this.#peer = peer;
     this.#local = local;
     this.#isProxied = true;

@@ -3,4 +3,4 @@
  * stops resolving symbolic links until the next, and so may load a linked package a second time.
  * With `bigint`, it keeps the result in another buffer, which `realpathSync` does not look at.
  */
-export const STAT_OF_PIPE = { bigint: true } as const;
+export const PIPE_STAT_OPTIONS = { bigint: true } as const;

@@ -3,7 +3,7 @@ import { X509Certificate, createPrivateKey } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import type { SecureContext, SecureContextOptions } from 'node:tls';
 import { messageOf } from '@relevo/base/errors';
-import { savedText } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/saved-text';
 import { algorithmOptions } from './tls-algorithms.ts';
 import type { TlsAlgorithms } from './tls-algorithms.ts';
 
@@ -58,7 +58,7 @@ export function tlsMaterial(settings: TlsSettings, contents: readonly Uint8Array
 }
 
 export const pemText = (bytes: Uint8Array): string =>
-  savedText(bytes, { lenient: true })
+  decodeTextFile(bytes, { lenient: true })
     .replaceAll(/\s*[\r\n]\s*/g, '\n')
     // Start each PEM block on a new line. Concatenated files may have no line break between them.
     .replaceAll(/\uFEFF?-----BEGIN /g, '\n-----BEGIN ')
@@ -93,8 +93,8 @@ function keyIn(key: string, passphrase: string, file: string): ReturnType<typeof
   }
 }
 
-export const startOf = ({ validFrom }: X509Certificate): number => Date.parse(validFrom);
-export const endOf = ({ validTo }: X509Certificate): number => Date.parse(validTo);
+export const validFromMs = ({ validFrom }: X509Certificate): number => Date.parse(validFrom);
+export const validUntilMs = ({ validTo }: X509Certificate): number => Date.parse(validTo);
 
 /** Formats a certificate's subject per RFC 2253, as Kafka does. Node.js lists the parts in the opposite order. */
 export const subjectOf = ({ subject = '' }: Partial<X509Certificate>): string =>

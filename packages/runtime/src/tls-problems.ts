@@ -5,14 +5,14 @@ import { isIP } from 'node:net';
 import { duplexPair } from 'node:stream';
 import { TLSSocket, connect } from 'node:tls';
 import { messageOf } from '@relevo/base/errors';
-import { endOf, isSignedBy, startOf, subjectOf } from './tls-files.ts';
+import { validUntilMs, isSignedBy, validFromMs, subjectOf } from './tls-files.ts';
 import type { TlsMaterial, TlsSettings } from './tls-files.ts';
 
 const SERVER_AUTH = '1.3.6.1.5.5.7.3.1';
 const CLIENT_AUTH = '1.3.6.1.5.5.7.3.2';
 
 /** Returns why peers would refuse the new TLS files, most useful first. `working` has the files now in use. */
-export async function problemsOf(
+export async function tlsFileProblems(
   material: TlsMaterial,
   working: TlsMaterial,
   { files, hosts, nodeSubjects }: TlsSettings,
@@ -27,8 +27,9 @@ export async function problemsOf(
   if (error !== undefined) {
     for (const link of chain) {
       const name = `(${subjectOf(link)})`;
-      if (endOf(link) <= Date.now()) add('end', `${name} expired on ${link.validTo}`);
-      if (startOf(link) > Date.now()) add('start', `${name} is not valid before ${link.validFrom}`);
+      if (validUntilMs(link) <= Date.now()) add('end', `${name} expired on ${link.validTo}`);
+      if (validFromMs(link) > Date.now())
+        add('start', `${name} is not valid before ${link.validFrom}`);
     }
     const omitted = omittedIssuer(chain, working.chain);
     if (omitted !== undefined)

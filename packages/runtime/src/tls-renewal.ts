@@ -7,9 +7,9 @@ import { readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { messageOf } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
-import { pathsOf, startOf, tlsMaterial } from './tls-files.ts';
+import { pathsOf, validFromMs, tlsMaterial } from './tls-files.ts';
 import type { TlsMaterial, TlsSettings } from './tls-files.ts';
-import { problemsOf } from './tls-problems.ts';
+import { tlsFileProblems } from './tls-problems.ts';
 
 const POLL_MS = 250;
 /** A margin after a certificate's start time, because OpenSSL reads the clock in whole seconds. */
@@ -95,11 +95,13 @@ export class TlsRenewal {
     const isChanged = contents.join() !== working.contents.join();
     try {
       const next = isChanged ? tlsMaterial(this.#settings, contents) : working;
-      const starts = [...next.chain, ...next.authorities].map((one) => startOf(one) + CLOCK_LAG_MS);
+      const starts = [...next.chain, ...next.authorities].map(
+        (one) => validFromMs(one) + CLOCK_LAG_MS,
+      );
       this.#retryMs = Math.min(this.#retryMs, ...starts.filter((ms) => ms > Date.now()));
-      const problems = await problemsOf(next, working, this.#settings);
+      const problems = await tlsFileProblems(next, working, this.#settings);
       if (isChanged) {
-        const known = await problemsOf(working, working, this.#settings);
+        const known = await tlsFileProblems(working, working, this.#settings);
         for (const [check, reason] of problems) if (!known.has(check)) return reason;
         this.#material = next;
         this.#onChange(working);

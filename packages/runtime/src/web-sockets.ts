@@ -2,7 +2,7 @@
 import { createServer } from 'node:http';
 import type { IncomingMessage } from 'node:http';
 import type { Socket as NetSocket } from 'node:net';
-import { HeldBytes } from '@relevo/base/held-bytes';
+import { PartialRequestBudget } from '@relevo/base/held-bytes';
 import type { ProtocolMatcher, Socket, SocketHandler, WebSocketOptions } from '@relevo/base/ports';
 import type { WebSocket } from 'ws';
 
@@ -13,11 +13,11 @@ const CLOSE_CODES = { normal: 1000, unsupportedData: 1003 };
 
 export type Addresses = Pick<Socket, 'peer' | 'local' | 'isProxied' | 'origin'>;
 
-/** Takes a paused connection that `asksFor` has matched. */
+/** Takes a paused connection that `matchesWebSocketRequest` has matched. */
 export type Upgrade = (socket: NetSocket, addresses: Addresses) => void;
 
 /** Recognises a WebSocket request for one of `subprotocols`. If that is undefined, any GET request matches. */
-export const asksFor =
+export const matchesWebSocketRequest =
   (subprotocols: readonly string[] | undefined): ProtocolMatcher =>
   (bytes) => {
     if (!'GET '.startsWith(String.fromCharCode(...bytes.subarray(0, 4)))) return false;
@@ -53,7 +53,7 @@ export async function webSocketServer(
     },
   });
   const known = new WeakMap<NetSocket, Addresses>();
-  const incomplete = new HeldBytes();
+  const incomplete = new PartialRequestBudget();
   const http = createServer((_, response) =>
     response.writeHead(426, { ...asText, upgrade: 'websocket', connection: 'close' }).end(usage),
   );

@@ -4,7 +4,7 @@
  */
 import { setImmediate } from 'node:timers/promises';
 import { malformed } from '@relevo/record/compression';
-import type { StreamProblem } from '@relevo/record/compression';
+import type { CompressedStreamProblem } from '@relevo/record/compression';
 import { ZstdBlocks } from './zstd-block.ts';
 
 const MAGIC = 0xfd2fb528;
@@ -29,10 +29,10 @@ const BLOCK_BYTES_MIN = 1024;
 const EARLIER_BOUND_BYTES_MAX = 257 * 1024 * 1024;
 
 /** Whether zstd data decompresses to at most `maxBytes`. Rejects with a BatchError if it is malformed. */
-export async function zstdFits(
+export async function zstdFitsWithin(
   bytes: Uint8Array,
   maxBytes: number,
-  onProblem?: (problem: StreamProblem) => void,
+  onProblem?: (problem: CompressedStreamProblem) => void,
 ): Promise<boolean> {
   const fits = async (limit: number, exact?: ZstdBlocks): Promise<boolean> =>
     (await sizeBound(bytes, limit, { exact })) <= limit;

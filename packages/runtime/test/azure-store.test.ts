@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { inspect } from 'node:util';
 import { createCertificate } from '@relevo/runtime/certificate-authority';
-import { accountOf } from '@relevo/runtime/stores/azure-account';
+import { resolveAzureAccount } from '@relevo/runtime/stores/azure-account';
 import { AzureStore } from '@relevo/runtime/stores/azure-store';
 import { afterEach, expect, onTestFinished, test, vi } from 'vitest';
 import { keysIn } from '../../base/test/object-store-contract.ts';
@@ -108,7 +108,9 @@ test.each([
   ['BlobEndpoint=https://blobs.test/;SharedAccessSignature=sv=1&sig=a', 'https://blobs.test'],
   ['UseDevelopmentStorage=true', 'http://127.0.0.1:10000/devstoreaccount1'],
 ])('the connection string %s means %s', (AZURE_STORAGE_CONNECTION_STRING, endpoint) =>
-  expect(accountOf({ ...DEFAULTS, variables: { AZURE_STORAGE_CONNECTION_STRING } })).toMatchObject({
+  expect(
+    resolveAzureAccount({ ...DEFAULTS, variables: { AZURE_STORAGE_CONNECTION_STRING } }),
+  ).toMatchObject({
     endpoint,
   }),
 );
@@ -121,7 +123,7 @@ test.each([
   ['BlobEndpoint=https://blobs.test?sig=hunter2;AccountKey=a', 'shop', 'must be a URL'],
 ])('the connection string "%s" is refused', (AZURE_STORAGE_CONNECTION_STRING, account, advice) => {
   const find = () =>
-    accountOf({ ...DEFAULTS, account, variables: { AZURE_STORAGE_CONNECTION_STRING } });
+    resolveAzureAccount({ ...DEFAULTS, account, variables: { AZURE_STORAGE_CONNECTION_STRING } });
   expect(find).toThrow(advice);
   expect(find).not.toThrow('hunter2');
 });

@@ -81,7 +81,7 @@ describe('limits for clients', () => {
         calls.connected(peer, { close: () => closed.push(peer) });
       connect('a node since yesterday');
       calls.open('a node since yesterday', 'cluster');
-      calls.proved('a node since yesterday');
+      calls.markClusterNode('a node since yesterday');
       for (const peer of outsiders) {
         connect(peer);
         calls.open(peer, 'cluster');
@@ -97,11 +97,11 @@ describe('limits for clients', () => {
     const [first, second] = [{ close: () => undefined }, { close: () => undefined }];
     for (let i = 0; i < 10; i++) {
       made.connected('a', first);
-      expect(made.used('a')).toBe(true);
+      expect(made.noteActivity('a')).toBe(true);
       made.connected('a', second);
       made.disconnected('a', first);
       expect(made.connections).toBe(1);
-      expect(made.used('a')).toBe(true);
+      expect(made.noteActivity('a')).toBe(true);
       made.disconnected('a', second);
     }
     expect(made.connections).toBe(0);

@@ -11,7 +11,7 @@ import { codecs, createCodecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { decodeLz4Frame, readLz4Frame } from '@relevo/runtime/lz4-frame';
 import { nativeLibrary } from '@relevo/runtime/native-library';
-import { zstdFits } from '@relevo/runtime/zstd-frame';
+import { zstdFitsWithin } from '@relevo/runtime/zstd-frame';
 import zstd from '@mongodb-js/zstd';
 import lz4 from 'lz4-napi';
 import snappy from 'snappy';
@@ -171,8 +171,8 @@ test('the size of zstd data is known to the byte before it is decompressed', asy
       const bytes = Buffer.from(`-${picked.join('')}`);
       const packed = await zstd.compress(bytes, level);
       expect([
-        await zstdFits(packed, bytes.length - 1),
-        await zstdFits(packed, bytes.length),
+        await zstdFitsWithin(packed, bytes.length - 1),
+        await zstdFitsWithin(packed, bytes.length),
       ]).toEqual([false, true]);
     }),
     { numRuns: 60 },

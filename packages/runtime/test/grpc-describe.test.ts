@@ -6,7 +6,7 @@ import { route, SILENT_LOGGER } from '@relevo/base/ports';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import { ProduceService } from '@relevo/rpc/gen/client/produce';
 import { SERVICES } from '@relevo/rpc/gen/descriptor';
-import { describingRoutes } from '@relevo/runtime/grpc-describe';
+import { healthAndReflectionRoutes } from '@relevo/runtime/grpc-describe';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
@@ -201,7 +201,7 @@ test('if the packages cannot be loaded, only the call fails, with one log line',
   const whole = listener;
   listener = await new GrpcTransport({ logger }).listen(
     '127.0.0.1:0',
-    describingRoutes([], { logger, isReady, load }),
+    healthAndReflectionRoutes([], { logger, isReady, load }),
   );
   const failed = { code: 13, details: expect.stringContaining('no such package') as string };
   try {

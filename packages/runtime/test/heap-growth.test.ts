@@ -6,7 +6,7 @@ function heap() {
   const growth = new HeapGrowth();
   let nowMs = 0;
   return (everyMs: number, liveMib: number[]) =>
-    liveMib.map((mib) => growth.collected((nowMs += everyMs), mib * 2 ** 20)).at(-1);
+    liveMib.map((mib) => growth.afterFullGc((nowMs += everyMs), mib * 2 ** 20)).at(-1);
 }
 const times = (count: number, mib: number): number[] => Array.from({ length: count }, () => mib);
 

@@ -4,12 +4,12 @@ import { connect } from 'node:net';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { expect, onTestFinished, test } from 'vitest';
-import { refuseUnparsed } from '../src/http-refusals.ts';
+import { rejectUnparsableRequest } from '../src/http-refusals.ts';
 
 test('a request whose body never arrives gets 408 as a problem, and its connection is closed', async () => {
   const server = createServer({ connectionsCheckingInterval: 1 });
   onTestFinished(() => void server.close());
-  server.on('clientError', refuseUnparsed);
+  server.on('clientError', rejectUnparsableRequest);
   // The time runs out as soon as the request has begun.
   server.on('request', () => Object.assign(server, { requestTimeout: 1, headersTimeout: 1 }));
   await once(server.listen(0, '127.0.0.1'), 'listening');

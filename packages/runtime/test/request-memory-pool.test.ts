@@ -77,10 +77,10 @@ test('a client sees whether a message is still arriving', async () => {
   const watch = new ArrivalWatch();
   const [call] = await once(server, 'stream');
   call.on('error', () => undefined).respond({ ':status': 200, ...GRPC });
-  expect(watch.isMoving(stream)).toBe(false);
+  expect(watch.isReceiving(stream)).toBe(false);
   for (const piece of [beginning(100), Buffer.of(0)]) {
     call.write(piece);
-    await vi.waitFor(() => expect(watch.isMoving(stream)).toBe(true), LONG_WAIT);
-    expect(watch.isMoving(stream)).toBe(false);
+    await vi.waitFor(() => expect(watch.isReceiving(stream)).toBe(true), LONG_WAIT);
+    expect(watch.isReceiving(stream)).toBe(false);
   }
 });

@@ -60,13 +60,16 @@ export function payloadOf(type: SchemaType, data: Uint8Array, header?: Uint8Arra
  * Handles Protobuf payloads from KafkaJS, which writes no message indexes after the schema id. If
  * the bytes that were read as indexes match no message of the schema, they are part of the data.
  */
-export const located = (payload: Payload, writer: Pick<Schema, 'recordName'>): Payload =>
+export const repairMissingIndexes = (
+  payload: Payload,
+  writer: Pick<Schema, 'recordName'>,
+): Payload =>
   payload.unindexed === undefined || writer.recordName(payload.message) !== undefined
     ? payload
     : { bytes: payload.unindexed, message: FIRST_MESSAGE };
 
 /** Encodes a schema id and message indexes, for a header's value or as the prefix of a payload. */
-export function frameHead(id: SchemaId, message: readonly number[]): Uint8Array {
+export function encodeFrameHeader(id: SchemaId, message: readonly number[]): Uint8Array {
   const head =
     typeof id === 'number'
       ? [0, id >>> 24, id >>> 16, id >>> 8, id]
@@ -83,7 +86,7 @@ export function frameHead(id: SchemaId, message: readonly number[]): Uint8Array 
 }
 
 export const framed = (id: number, { bytes, message }: Payload): Uint8Array =>
-  Buffer.concat([frameHead(id, message), bytes]);
+  Buffer.concat([encodeFrameHeader(id, message), bytes]);
 
 export const guidOf = (bytes: Uint8Array): string =>
   Buffer.from(bytes)

@@ -43,7 +43,7 @@ export type Unframe = (
 ) => (Writer & { readonly payload: Payload }) | undefined;
 
 /** A `catch` handler that turns RESOURCE_NOT_FOUND into undefined, and rethrows every other error. */
-export function unlessNotFound(error: unknown): undefined {
+export function undefinedIfNotFound(error: unknown): undefined {
   if (!(error instanceof Error && 'code' in error && error.code === 'RESOURCE_NOT_FOUND'))
     throw error;
 }
@@ -85,7 +85,8 @@ export class WriterSchemas {
     const name = typeof id === 'number' ? { id } : { guid: id };
     const query = { ...name, topic, preferredSubject: `${topic}-${part}` };
     const key = keyOf(topic, part, id);
-    const writer = this.#cache.get(key) ?? (await writerOf(this.#get, query).catch(unlessNotFound));
+    const writer =
+      this.#cache.get(key) ?? (await writerOf(this.#get, query).catch(undefinedIfNotFound));
     if (this.#cache.size >= CACHED_SCHEMAS_MAX) this.#cache.clear();
     if (writer !== undefined) this.#cache.set(key, writer);
     return writer;
@@ -110,7 +111,7 @@ export function parseSchemaChoice(text: string): SubjectQuery & { readonly messa
 }
 
 /** Encodes JSON text or a plain string with a schema, and prepends the schema id. Throws a `PayloadError`. */
-export type Encode = (data: Uint8Array | string) => Uint8Array;
+export type SchemaEncoder = (data: Uint8Array | string) => Uint8Array;
 
 /** Returns an encoder for the schema that `choice` names as `SUBJECT@VERSION#MESSAGE`. */
 export async function encoderOf(
@@ -118,7 +119,7 @@ export async function encoderOf(
   topic: string,
   part: RecordPart,
   choice: string,
-): Promise<Encode> {
+): Promise<SchemaEncoder> {
   const { message, ...query } = parseSchemaChoice(choice);
   const { id, schema, metadata } = await writerOf(get, {
     ...query,

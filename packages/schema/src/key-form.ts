@@ -14,9 +14,9 @@ import {
   parseExactJson,
 } from './exact-json.ts';
 import type { Json } from './exact-json.ts';
-import { Budget } from './json/budget.ts';
+import { WorkBudget } from './json/budget.ts';
 import { compile } from './json/compile.ts';
-import type { Node } from './json/node.ts';
+import type { SchemaNode } from './json/node.ts';
 import { decode, isRecord, payloadOfText } from './json/payload.ts';
 import { tooComplex } from './json/validate.ts';
 import { DEPTH_MAX } from './limits.ts';
@@ -55,16 +55,20 @@ export function jsonKeyWriter(source: SchemaSource): (payload: Payload) => Paylo
   return (payload) => canonicalJsonKey(root, payload);
 }
 
-export function canonicalJsonKey(root: Node, payload: Payload): Payload {
+export function canonicalJsonKey(root: SchemaNode, payload: Payload): Payload {
   const { value } = decode(payload);
   try {
-    return payloadOfText(textOf(value, [root], new Budget()));
+    return payloadOfText(textOf(value, [root], new WorkBudget()));
   } catch (error) {
     throw new PayloadError(tooComplex(error));
   }
 }
 
-function textOf(value: Json, schemas: readonly (Node | undefined)[], budget: Budget): string {
+function textOf(
+  value: Json,
+  schemas: readonly (SchemaNode | undefined)[],
+  budget: WorkBudget,
+): string {
   budget.spend(schemas.length);
   if (value instanceof ExactNumber) return numberText(value);
   if (!Array.isArray(value) && !isJsonObject(value)) return JSON.stringify(value);

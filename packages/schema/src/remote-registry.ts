@@ -3,14 +3,14 @@ import {
   CONTEXT_SETTING,
   contextName,
   contextOf,
-  referencesIn,
-  unqualified,
+  qualifyReferences,
+  unqualifiedSubject,
 } from '@relevo/domain/schema-contexts';
 import { isJsonObject } from './exact-json.ts';
 import type { JsonObject } from './exact-json.ts';
 
 /** Resolves to the JSON of the answer, or to undefined after a 404. Rejects after any other failure. */
-export type Get = (path: string) => Promise<unknown>;
+export type GetJson = (path: string) => Promise<unknown>;
 
 export interface VersionName {
   readonly subject: string;
@@ -59,7 +59,7 @@ export const versionText = ({ subject, version }: VersionName): string =>
   `${subject} version ${version}`;
 
 export async function readRegistry(
-  get: Get,
+  get: GetJson,
   isWanted: (subject: string) => boolean,
 ): Promise<RemoteRegistry> {
   const names = (await subjectNames(get)).filter(isWanted);
@@ -83,7 +83,7 @@ export async function readRegistry(
 }
 
 /** Fetches the schema ids of all subjects in bulk. Returns undefined if the registry has no endpoint for that. */
-export async function readIndex(get: Get): Promise<Index | undefined> {
+export async function fetchSchemaIds(get: GetJson): Promise<Index | undefined> {
   const index = await indexOf(get, `&subjectPrefix=${encodeURIComponent(':*:')}`);
   // Retry without the wildcard, which a registry without contexts takes for a literal prefix.
   return index?.size === 0 ? indexOf(get, '') : index;
@@ -96,16 +96,17 @@ export function shadowedSubjects(
   const all = new Set(versions.map(({ subject, id }) => `${subject} ${id}`));
   const shadowed = versions
     .filter(
-      ({ subject, id }) => contextOf(subject) !== '' && all.has(`${unqualified(subject)} ${id}`),
+      ({ subject, id }) =>
+        contextOf(subject) !== '' && all.has(`${unqualifiedSubject(subject)} ${id}`),
     )
     .map(({ subject }) => subject);
   return [...new Set(shadowed)].map(
     (subject) =>
-      `${subject} shares ids with ${unqualified(subject)}, which readers prefer: set ${CONTEXT_SETTING}=${contextName(contextOf(subject))} on topics that use the former`,
+      `${subject} shares ids with ${unqualifiedSubject(subject)}, which readers prefer: set ${CONTEXT_SETTING}=${contextName(contextOf(subject))} on topics that use the former`,
   );
 }
 
-async function indexOf(get: Get, filter: string): Promise<Index | undefined> {
+async function indexOf(get: GetJson, filter: string): Promise<Index | undefined> {
   const index: Index = new Map();
   for (let page = 0, count = 0; page < PAGES_MAX; page++) {
     const [path, before] = [
@@ -127,7 +128,7 @@ async function indexOf(get: Get, filter: string): Promise<Index | undefined> {
 }
 
 /** Fetches subject names page by page. It stops at a page with no new name, as some registries ignore `offset`. */
-async function subjectNames(get: Get): Promise<string[]> {
+async function subjectNames(get: GetJson): Promise<string[]> {
   const names = new Set<string>();
   for (let page = 0; page < PAGES_MAX; page++) {
     const { size } = names;
@@ -139,12 +140,12 @@ async function subjectNames(get: Get): Promise<string[]> {
 }
 
 async function settingsOf(
-  get: Get,
+  get: GetJson,
   subject: string,
   unsupported: string[],
 ): Promise<RemoteSettings> {
   const read = async (route: string): Promise<JsonObject> => {
-    const query = unqualified(subject) === '' ? '?defaultToGlobal=true' : '';
+    const query = unqualifiedSubject(subject) === '' ? '?defaultToGlobal=true' : '';
     const path = subject === '' ? route : `${route}/${encodeURIComponent(subject)}${query}`;
     return expected(path, (await get(path)) ?? {}, isJsonObject);
   };
@@ -161,7 +162,7 @@ async function settingsOf(
   };
 }
 
-async function versionsOf(get: Get, subject: string): Promise<RemoteVersion[]> {
+async function versionsOf(get: GetJson, subject: string): Promise<RemoteVersion[]> {
   const list = `/subjects/${encodeURIComponent(subject)}/versions`;
   // A version counts as deleted if it is in `all` but not in `live`. Fetch `live` second, so that a
   // version registered between the two requests does not look deleted.
@@ -200,7 +201,7 @@ const jsonOf = (value: unknown): string =>
 function ordered(histories: RemoteVersion[][]): RemoteVersion[] {
   const waiting = new Set(histories.flat().map(versionText));
   const isReady = ({ subject, references }: RemoteVersion): boolean =>
-    !referencesIn(contextOf(subject), references).some((reference) =>
+    !qualifyReferences(contextOf(subject), references).some((reference) =>
       waiting.has(versionText(reference)),
     );
   const order: RemoteVersion[] = [];

@@ -41,7 +41,7 @@ export const findingText = ({ path, message }: Finding): string =>
 /** A parsed Avro, Protobuf or JSON schema. A `writer` schema passed to its methods must have the same format. */
 export interface Schema {
   readonly type: SchemaType;
-  /** Set if the schema was imported although Relevo's parser refuses it. Use `comparable` for compatibility checks. */
+  /** Set if the schema was imported although Relevo's parser refuses it. Use `schemaForComparison` for compatibility checks. */
   readonly unchecked?: { readonly reason: string; readonly comparable: Schema | undefined };
   /** The text that the registry stores. It does not depend on formatting, and parses to the same text again. */
   readonly canonical: string;
@@ -74,7 +74,7 @@ export interface Schema {
 }
 
 /** Returns the schema to use in a compatibility check, or an error text if Relevo cannot parse the schema. */
-export function comparable(schema: Schema): Schema | string {
+export function schemaForComparison(schema: Schema): Schema | string {
   const { unchecked } = schema;
   if (unchecked === undefined) return schema;
   return unchecked.comparable ?? `is unchecked (${unchecked.reason})`;

@@ -3,7 +3,7 @@
  * broker's memory limit for fetched records (`FetchBudget`).
  */
 import type { MessageStream, Route } from '@relevo/base/ports';
-import { memberPath } from '@relevo/node/security/member-routes';
+import { authenticatedPath } from '@relevo/node/security/member-routes';
 import { CoordinatorsService } from '@relevo/rpc/gen/cluster/coordinators';
 import { KafkaForwardingService } from '@relevo/rpc/gen/cluster/kafka-forwarding';
 import { PeersService } from '@relevo/rpc/gen/cluster/peers';
@@ -19,10 +19,10 @@ const RELAYING: ReadonlySet<string> = new Set(
     CoordinatorsService.calls.path,
     KafkaForwardingService.forward.path,
     PeersService.stream.path,
-  ].flatMap((path) => [path, memberPath(path)]),
+  ].flatMap((path) => [path, authenticatedPath(path)]),
 );
 
-export function budgeted(route: Route, pool: MemoryPool): Route {
+export function withMemoryBudget(route: Route, pool: MemoryPool): Route {
   const { path } = route.method;
   const isConsumer = BYTE_QUOTAS.get(path) === 'consumer_byte_rate';
   if (route.kind === 'unary' || !(isConsumer || RELAYING.has(path))) return route;

@@ -5,26 +5,26 @@
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { limitedLogger } from '@relevo/base/limited-logger';
+import { rateLimitedLogger } from '@relevo/base/limited-logger';
 import type { Ports } from '@relevo/base/ports';
 import type { StateBudgets } from '@relevo/base/state-budgets';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { createGroupServices } from '@relevo/groups/create-group-services';
 import { LagHistory } from '@relevo/groups/lag-history';
-import { LogOffsets } from '@relevo/groups/log-offsets';
+import { LogOffsetLookup } from '@relevo/groups/log-offsets';
 import { GroupConsumers } from '@relevo/groups/relayed/group-consumers';
-import { overHttp } from '@relevo/http-server/door/http-door';
+import { createHttpDoor } from '@relevo/http-server/door/http-door';
 import { createInspection } from '@relevo/http-server/inspection/create-inspection';
-import { createStateless } from '@relevo/http-server/stateless/create-stateless';
-import { overKafka } from '@relevo/kafka-server/kafka-door';
+import { createStatelessServices } from '@relevo/http-server/stateless/create-stateless';
+import { createKafkaDoor } from '@relevo/kafka-server/kafka-door';
 import { MqttDoor } from '@relevo/mqtt/door/mqtt-door';
 import { createMqtt } from '@relevo/mqtt/services/create-mqtt';
-import type { Component } from '@relevo/node/component';
+import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
-import { createChunks } from '@relevo/node/coordinators/create-chunks';
-import { createGroups } from '@relevo/node/coordinators/create-groups';
+import { createStateChunkStore } from '@relevo/node/coordinators/create-chunks';
+import { createGroupCoordinators } from '@relevo/node/coordinators/create-groups';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { BrokerLifecycle } from '@relevo/node/lifecycle/broker-lifecycle';
 import type { ControllerClient } from '@relevo/node/lifecycle/controller-client';
@@ -37,31 +37,31 @@ import { createJobNames } from '@relevo/queues/names/create-job-names';
 import { createSchedules } from '@relevo/queues/schedules/create-schedules';
 import { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import { QueueSettings } from '@relevo/queues/services/queue-settings';
-import { relayWork } from '@relevo/queues/services/relayed-worker';
+import { relayWorkerStream } from '@relevo/queues/services/relayed-worker';
 import { ShareSessions } from '@relevo/queues/services/share-sessions';
-import { SharesOfLeaders } from '@relevo/queues/services/shares-of-leaders';
-import { Workers } from '@relevo/queues/services/workers';
-import { createShares } from '@relevo/queues/shares/create-shares';
+import { ProxiedShareSource } from '@relevo/queues/services/shares-of-leaders';
+import { WorkerStreams } from '@relevo/queues/services/workers';
+import { createShareServices } from '@relevo/queues/shares/create-shares';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
-import type { Access } from '@relevo/services/core/access';
-import type { Admin } from '@relevo/services/core/admin';
-import type { Backups } from '@relevo/services/core/backups';
-import type { Balancing } from '@relevo/services/core/balancing';
-import type { BrokerSettings } from '@relevo/services/core/broker-settings';
-import { callerFor } from '@relevo/services/core/caller';
-import { ownerMayWrite } from '@relevo/services/core/owners';
+import type { AccessControl } from '@relevo/services/core/access';
+import type { ClusterAdminService } from '@relevo/services/core/admin';
+import type { BackupService } from '@relevo/services/core/backups';
+import type { BalancingService } from '@relevo/services/core/balancing';
+import type { BrokerSettingsService } from '@relevo/services/core/broker-settings';
+import { callerFromIdentity } from '@relevo/services/core/caller';
+import { deadLetterOwnerMayWrite } from '@relevo/services/core/owners';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
 import type { LogDirs } from '@relevo/services/core/log-dirs';
-import type { Moves } from '@relevo/services/core/moves';
+import type { ReassignmentService } from '@relevo/services/core/moves';
 import { createRecordServices } from '@relevo/services/core/record-services';
-import { Routing } from '@relevo/services/core/routing';
-import type { TopicUndo } from '@relevo/services/core/topic-undo';
-import type { Topics } from '@relevo/services/core/topics';
-import { createKeyedSends } from '@relevo/services/relay/create-keyed-sends';
+import { RequestRouter } from '@relevo/services/core/routing';
+import type { DeletedTopicService } from '@relevo/services/core/topic-undo';
+import type { TopicMetadataService } from '@relevo/services/core/topics';
+import { createIdempotentSends } from '@relevo/services/relay/create-keyed-sends';
 import { createRelay } from '@relevo/services/relay/create-relay';
 import { createSchemas } from '@relevo/services/schemas/create-schemas';
 import type { SecurityServices } from '@relevo/services/security/create-security';
-import { createTransactions } from '@relevo/transactions/coordinator/create-transactions';
+import { createTransactionCoordinators } from '@relevo/transactions/coordinator/create-transactions';
 import { createTransactionServices } from '@relevo/transactions/services/create-transaction-services';
 import { groupsOverGrpc } from './grpc/group-door.ts';
 import { recordsOverGrpc } from './grpc/grpc-door.ts';
@@ -74,7 +74,7 @@ import { transactionsOverGrpc } from './grpc/transaction-door.ts';
 import type { StartOptions } from './node-types.ts';
 import { createMirrorServices } from './mirrors/create-mirror-services.ts';
 import { localSettings } from './mirrors/local-settings.ts';
-import { localState } from './mirrors/local-state.ts';
+import { localCoordinators } from './mirrors/local-state.ts';
 
 /** The dependencies of the services that a broker offers to clients. */
 export interface ClientServicesDeps extends NodeDeps, SecurityServices {
@@ -88,16 +88,16 @@ export interface ClientServicesDeps extends NodeDeps, SecurityServices {
   readonly freshness: MetadataFreshness;
   readonly client: ControllerClient;
   readonly controller: ControllerAdminClient;
-  readonly access: Access;
+  readonly access: AccessControl;
   readonly fetchBudget: FetchBudget;
-  readonly admin: Admin;
-  readonly moves: Moves;
-  readonly balancing: Balancing;
-  readonly undo: TopicUndo;
-  readonly backups: Backups;
+  readonly admin: ClusterAdminService;
+  readonly moves: ReassignmentService;
+  readonly balancing: BalancingService;
+  readonly undo: DeletedTopicService;
+  readonly backups: BackupService;
   readonly settings: NodeSettings;
-  readonly brokerSettings: BrokerSettings;
-  readonly topics: Topics;
+  readonly brokerSettings: BrokerSettingsService;
+  readonly topics: TopicMetadataService;
   readonly logs: LogDirs;
   readonly topicDefaults: TopicSettings;
   readonly wrongClocks: () => readonly WrongClock[];
@@ -142,7 +142,7 @@ export function clientServices(
   config: NodeConfig,
   node: ClientServicesDeps,
   options: StartOptions,
-): Component[] {
+): NodeComponent[] {
   const { partitions, controller, fetchBudget, brokerCalls, topics } = node;
   const env = environmentOf(node);
   const wiring = { config, node, nodeId: brokerId(config['node.id']), env };
@@ -156,7 +156,7 @@ export function clientServices(
 
   const http = buildHttpDoor(wiring, built);
   const kafka = buildKafkaDoor(wiring, built);
-  const work = relayWork(workers, { ...workerDeps, brokerCalls });
+  const work = relayWorkerStream(workers, { ...workerDeps, brokerCalls });
   const extra = options.components?.({
     image: env.image,
     partitions,
@@ -308,24 +308,25 @@ function buildRelay({ config, node, env }: Wiring, built: Built<'schemas' | 'rec
     topicDefaults,
     payloadChecks,
   });
-  const keyed = createKeyedSends(config, {
+  const keyed = createIdempotentSends(config, {
     ...built.records.coordinatorDeps,
     access,
     relay,
     producerIds: built.records.services.producerIds,
   });
-  return { relay, leaders, ...keyed, offsets: new LogOffsets({ ...env, leaders }) };
+  return { relay, leaders, ...keyed, offsets: new LogOffsetLookup({ ...env, leaders }) };
 }
 
 function buildGroupCoordinators({ config, node }: Wiring, built: Built<'records'>) {
   const { lifecycle, freshness, access, settings, topicDefaults } = node;
-  const { groups, component } = createGroups(config, {
+  const { groups, component } = createGroupCoordinators(config, {
     ...built.records.coordinatorDeps,
     lifecycle,
     freshness,
     settings,
     topicDefaults,
-    mayDescribe: (actor, topic) => access.allows(callerFor(actor), 'joinGroup', 'topic', topic),
+    mayDescribe: (actor, topic) =>
+      access.allows(callerFromIdentity(actor), 'joinGroup', 'topic', topic),
   });
   access.onChange(() => groups.rightsChanged());
   return { groups, component };
@@ -338,7 +339,7 @@ function buildTransactions(
   const { partitions, brokerCalls, freshness, access } = node;
   const { produces, producerIds } = built.records.services;
   const { groups } = built.coordinators;
-  const { component, ...running } = createTransactions(config, {
+  const { component, ...running } = createTransactionCoordinators(config, {
     ...built.records.coordinatorDeps,
     groups,
   });
@@ -359,7 +360,7 @@ function buildTransactions(
 function buildShares({ config, node }: Wiring, built: Built<'records'>) {
   const { lifecycle, freshness, access, fetchBudget, settings, topicDefaults } = node;
   const { producerIds } = built.records.services;
-  return createShares(config, {
+  return createShareServices(config, {
     ...built.records.coordinatorDeps,
     lifecycle,
     freshness,
@@ -370,8 +371,8 @@ function buildShares({ config, node }: Wiring, built: Built<'records'>) {
     mayWrite: (actor, topic) => {
       // Called only for its side effect: a denial is recorded for the audit log and for `acl
       // suggest`.
-      if (actor.user !== '') access.refusal(callerFor(actor), 'produce', 'topic', topic);
-      return ownerMayWrite(access, actor, topic);
+      if (actor.user !== '') access.refusal(callerFromIdentity(actor), 'produce', 'topic', topic);
+      return deadLetterOwnerMayWrite(access, actor, topic);
     },
   });
 }
@@ -389,11 +390,17 @@ function buildQueues(
   const queueDeps = { ...env, access, freshness, shares, queueSettings };
   const workerDeps = { ...queueDeps, nodeId, partitions, groups, fetchBudget, topics };
   const queues = new QueueAdmin({ ...workerDeps, offsets, leaders });
-  const workers = new Workers(config['group.consumer.disconnect.grace.ms'], {
+  const workers = new WorkerStreams(config['group.consumer.disconnect.grace.ms'], {
     ...workerDeps,
     brokerCalls,
   });
-  const sharesOfLeaders = new SharesOfLeaders({ ...env, nodeId, brokerCalls, shares, fetchBudget });
+  const sharesOfLeaders = new ProxiedShareSource({
+    ...env,
+    nodeId,
+    brokerCalls,
+    shares,
+    fetchBudget,
+  });
   const shareSessions = new ShareSessions(config['group.share.max.share.sessions'], {
     ...queueDeps,
     fetchBudget,
@@ -467,7 +474,7 @@ function buildMirrors(
   const { partitions, brokerCalls, freshness, controller, access, admin, securityAdmin } = node;
   const { leaders, offsets } = built.relay;
   const { groups } = built.coordinators;
-  const { chunks, component: store } = createChunks(config, built.records.coordinatorDeps);
+  const { chunks, component: store } = createStateChunkStore(config, built.records.coordinatorDeps);
   const services = createMirrorServices({
     ...withLimitedLog(env),
     chunks,
@@ -484,7 +491,7 @@ function buildMirrors(
     offsets,
     groups,
     securityAdmin,
-    localState: localState({
+    localState: localCoordinators({
       ...built.records.coordinatorDeps,
       controller,
       access,
@@ -508,7 +515,7 @@ function buildStateless(
   const { admin } = node;
   const { relay, offsets, keyedSends } = built.relay;
   const { workerDeps, sharesOfLeaders } = built.queues;
-  const { component, ...services } = createStateless({
+  const { component, ...services } = createStatelessServices({
     ...built.records.coordinatorDeps,
     ...workerDeps,
     offsets,
@@ -599,7 +606,7 @@ function buildHttpDoor({ config, node, env }: Wiring, built: Services) {
   const { queues } = built.queues;
   const { mirrors } = built.mirrors;
   const { mqttClients } = built.mqtt;
-  return overHttp({
+  return createHttpDoor({
     ...withLimitedLog(env),
     ...securityOf(node),
     ...clusterAdminOf(node),
@@ -628,7 +635,7 @@ function buildKafkaDoor({ config, node, nodeId, env }: Wiring, built: Services) 
   const { brokerCalls, access, fetchBudget, topics, settings } = node;
   const { groups } = built.coordinators;
   const { queues, shareSessions } = built.queues;
-  return overKafka(config, {
+  return createKafkaDoor(config, {
     ...withLimitedLog(env),
     ...securityOf(node),
     ...clusterAdminOf(node),
@@ -642,7 +649,7 @@ function buildKafkaDoor({ config, node, nodeId, env }: Wiring, built: Services) 
     shareSessions,
     createInternal: (name) => built.records.internalTopics.coordinators.get(name)?.create(),
     sourceMoments: built.mirrors.sourceMoments,
-    routing: new Routing(nodeId, { ...env, access, topics, groups }),
+    routing: new RequestRouter(nodeId, { ...env, access, topics, groups }),
   });
 }
 
@@ -684,7 +691,10 @@ function environmentOf(node: ClientServicesDeps): Environment {
 }
 
 /** Returns a copy of `env` whose logger rate-limits repeated warnings. */
-const withLimitedLog = (env: Environment): Environment => ({ ...env, logger: limitedLogger(env) });
+const withLimitedLog = (env: Environment): Environment => ({
+  ...env,
+  logger: rateLimitedLogger(env),
+});
 
 function securityOf({ logins, passwords, sessions, quotas, securityAdmin }: ClientServicesDeps) {
   return { logins, passwords, sessions, quotas, securityAdmin };

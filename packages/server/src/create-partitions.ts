@@ -1,12 +1,12 @@
 import { brokerId } from '@relevo/base/ids';
-import { stretched } from '@relevo/base/local-health';
+import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { StateBudgets } from '@relevo/base/state-budgets';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { ProducerBudget } from '@relevo/log/producers/producer-budget';
-import type { Component } from '@relevo/node/component';
+import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import { settingsAt } from '@relevo/node/config/node-settings';
+import { resolveNodeSettings } from '@relevo/node/config/node-settings';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
 import type { BrokerLifecycle } from '@relevo/node/lifecycle/broker-lifecycle';
 import type { ControllerClient } from '@relevo/node/lifecycle/controller-client';
@@ -26,7 +26,8 @@ type OfTheNode =
   | 'lease'
   | 'synced';
 
-export interface PartitionsDeps extends Omit<PartitionManagerDeps, OfTheNode>, LocalHealthDeps {
+export interface CreatePartitionManagerDeps
+  extends Omit<PartitionManagerDeps, OfTheNode>, LocalHealthDeps {
   readonly stateBudgets: StateBudgets;
   readonly client: ControllerClient;
   readonly lifecycle: BrokerLifecycle;
@@ -35,9 +36,9 @@ export interface PartitionsDeps extends Omit<PartitionManagerDeps, OfTheNode>, L
   readonly diskHealthCheck: DiskHealthCheck;
 }
 
-export function createPartitions(
+export function createPartitionManager(
   config: NodeConfig,
-  deps: PartitionsDeps,
+  deps: CreatePartitionManagerDeps,
   topicDefaults: TopicSettings,
 ): PartitionManager {
   const { client, lifecycle, settings, freshness, diskHealthCheck } = deps;
@@ -57,7 +58,7 @@ export function createPartitions(
       // Computes the replication throttle of broker `id`. Its dynamic settings are in the metadata,
       // but its configuration file is unknown, so assume that the file equals this broker's.
       throttleOf: (id, side) =>
-        settingsAt(settings.configured, deps.image(), id).config[
+        resolveNodeSettings(settings.configured, deps.image(), id).config[
           `${side}.replication.throttled.rate`
         ],
     },
@@ -70,7 +71,7 @@ export function createPartitions(
       // stalls.
       get replicaLagMs() {
         const sessionMs = config['broker.session.timeout.ms'];
-        return config['replica.lag.time.max.ms'] + stretched(deps, sessionMs) - sessionMs;
+        return config['replica.lag.time.max.ms'] + stretchedTimeoutMs(deps, sessionMs) - sessionMs;
       },
       sessionTimeoutMs: config['broker.session.timeout.ms'],
       hasFollowerReads: config['replica.selector.class'] !== 'none',
@@ -105,7 +106,7 @@ export function createPartitions(
   );
 }
 
-export const partitionsComponent = (partitions: PartitionManager): Component => ({
+export const partitionsComponent = (partitions: PartitionManager): NodeComponent => ({
   name: 'partitions',
   routes: () => partitions.routes(),
   start: () => partitions.start(),
@@ -119,8 +120,8 @@ const REPORT_LIMITS = { deadlineMs: 5000, tryMs: 2000 };
 export function loadReportsComponent(
   config: NodeConfig,
   partitions: PartitionManager,
-  deps: Omit<PartitionsDeps, 'freshness' | 'diskHealthCheck'>,
-): Component {
+  deps: Omit<CreatePartitionManagerDeps, 'freshness' | 'diskHealthCheck'>,
+): NodeComponent {
   const { client, lifecycle } = deps;
   const reporter = new LoadReporter({
     ...deps,

@@ -4,7 +4,7 @@ import { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 
 /** Locks the node's data directory for this process, and creates it if it does not exist. */
-export const openDirectory = (config: NodeConfig, ports: Ports): LogDirectory =>
+export const lockDataDirectory = (config: NodeConfig, ports: Ports): LogDirectory =>
   LogDirectory.open(
     {
       root: config['log.dir'].replace(/\/+$/, ''),

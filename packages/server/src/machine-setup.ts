@@ -10,25 +10,25 @@ import { defined } from '@relevo/base/assert';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { hasHostName, parseHostPort } from '@relevo/base/host-port';
 import { StoreError, type Cipher, type ObjectStore } from '@relevo/base/object-store';
-import { savedText } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/saved-text';
 import type { ClusterImage } from '@relevo/controller/image';
 import { isAzure, isS3 } from '@relevo/node/config/archive-config';
 import { CLIENT_PROTOCOLS } from '@relevo/node/config/client-protocols';
 import {
   clientListeners,
   httpListenerName,
-  mechanismsOf,
-  securityOf,
+  saslMechanismsOf,
+  listenerSecurityOf,
 } from '@relevo/node/config/listener-security';
 import { ConfigError, parseSetting, type NodeConfig } from '@relevo/node/config/node-config';
 import { archiveDirectory } from '@relevo/node/config/paths';
-import { namesIn } from '@relevo/node/config/security-config';
+import { parseNameList } from '@relevo/node/config/security-config';
 import type { NodeDeps } from '@relevo/node/node-deps';
 import {
   SecretError,
-  checkSecretMode,
-  secretsIn,
-  secretsOf,
+  checkSecretFileMode,
+  parseSecretFile,
+  splitSecretLines,
 } from '@relevo/node/security/cluster-secret';
 import { readConsoleFiles } from '@relevo/runtime/console-files';
 import { addressesOf } from '@relevo/runtime/host-addresses';
@@ -51,7 +51,7 @@ export function readSecrets(
 ): Pick<NodeDeps, 'clusterSecrets' | 'adminPassword' | 'archiveCipher'> {
   const secrets = readSecret(config, 'cluster.secret.file');
   return {
-    clusterSecrets: secrets ? secretsIn(secrets, config['cluster.secret.file'], warn) : [],
+    clusterSecrets: secrets ? parseSecretFile(secrets, config['cluster.secret.file'], warn) : [],
     adminPassword: readPassword(config, 'sasl.admin.password.file'),
     archiveCipher: openCipher(config),
   };
@@ -89,10 +89,10 @@ function openCipher(config: NodeConfig): Cipher | undefined {
 function readCipher(config: NodeConfig): Cipher {
   const file = config['archive.secret.file'];
   const bytes = defined(readSecret(config, 'archive.secret.file'), 'the secret file is set');
-  const text = savedText(bytes, { lenient: true }).normalize().replaceAll('\r', '\n');
+  const text = decodeTextFile(bytes, { lenient: true }).normalize().replaceAll('\r', '\n');
   if (/\uFFFD|[^\P{Cc}\s]/u.test(text.replaceAll(/^\s*#.*/gm, '')))
     throw new SecretError(`${file} is not UTF-8 text; save it as that, with one secret per line`);
-  const [current, ...earlier] = secretsOf(text, file, { hasHistory: true });
+  const [current, ...earlier] = splitSecretLines(text, file, { hasHistory: true });
   return createCipher(defined(current, 'a valid file has a secret'), earlier);
 }
 
@@ -100,7 +100,7 @@ type PasswordFile = 'sasl.admin.password.file' | 'ssl.key.password.file';
 
 function readPassword(config: NodeConfig, key: PasswordFile): string | undefined {
   const bytes = readSecret(config, key);
-  const password = bytes && savedText(bytes).trim();
+  const password = bytes && decodeTextFile(bytes).trim();
   if (password === undefined || /^\P{Cc}+$/u.test(password)) return password;
   throw new SecretError(`${config[key]} must have one line, with the password`);
 }
@@ -121,7 +121,7 @@ function readSecret(
   }
   // Skip the permission check on Windows, which reports mode 0666 for every writable file.
   if (process.platform !== 'win32')
-    checkSecretMode(mode, file, key === 'cluster.secret.file' ? undefined : 'a password');
+    checkSecretFileMode(mode, file, key === 'cluster.secret.file' ? undefined : 'a password');
   return bytes;
 }
 
@@ -209,7 +209,7 @@ export const networkOptions = (config: NodeConfig): NetworkOptions => ({
   sharedAddress: config['listener.any'] === 'none' ? undefined : config['listener.any'],
   trustedProxies: config['proxy.trusted.addresses'],
   tls: tlsOptions(config),
-  jwt: mechanismsOf(config).includes('OAUTHBEARER')
+  jwt: saslMechanismsOf(config).includes('OAUTHBEARER')
     ? {
         jwksUrl: config['sasl.oauthbearer.jwks.endpoint.url'],
         caFile: config['sasl.oauthbearer.jwks.endpoint.ca.location'],
@@ -225,7 +225,11 @@ function tlsOptions(config: NodeConfig): NetworkOptions['tls'] {
   const { 'ssl.certificate.location': certificate, 'security.transition': transition } = config;
   if (certificate === '') return undefined;
   const name = httpListenerName(config);
-  const http = { listener: name, address: config['listener.http'], ...securityOf(config, name) };
+  const http = {
+    listener: name,
+    address: config['listener.http'],
+    ...listenerSecurityOf(config, name),
+  };
   const ofNodes = config['cluster.node.subjects'] === '' ? [] : config['cluster.listener.names'];
   return {
     settings: {
@@ -238,7 +242,7 @@ function tlsOptions(config: NodeConfig): NetworkOptions['tls'] {
       protocols: config['ssl.enabled.protocols'],
       cipherSuites: config['ssl.cipher.suites'],
       hosts: tlsHosts(config),
-      nodeSubjects: namesIn(config['cluster.node.subjects']),
+      nodeSubjects: parseNameList(config['cluster.node.subjects']),
     },
     listeners: [...clientListeners(config), http]
       .filter(({ hasTls }) => hasTls)
@@ -248,7 +252,8 @@ function tlsOptions(config: NodeConfig): NetworkOptions['tls'] {
         isOptional: transition !== 'none',
       })),
     isDialed:
-      transition !== 'accept' && securityOf(config, config['inter.broker.listener.name']).hasTls,
+      transition !== 'accept' &&
+      listenerSecurityOf(config, config['inter.broker.listener.name']).hasTls,
   };
 }
 
@@ -263,7 +268,7 @@ function tlsHosts(config: NodeConfig): string[] {
     // Remove the protocol prefix of the registered listener name, as in `kafka:inside`.
     .map(({ address, listener }) => ({ address, listener: listener.replace(/^\w+:/, '') }));
   return [...config['advertised.grpc'], ...asVoter, ...ofClients]
-    .filter(({ listener }) => securityOf(config, listener).hasTls)
+    .filter(({ listener }) => listenerSecurityOf(config, listener).hasTls)
     .flatMap(({ address }) => parseHostPort(address)?.host ?? []);
 }
 

@@ -4,16 +4,16 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import { MEMORY_BYTES_MIN } from '@relevo/base/memory-share';
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import { VERSION } from '@relevo/base/version';
 import { readConfig } from '@relevo/node/config/config-file';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import { serviceLinksIn } from '@relevo/node/config/service-links';
+import { kubernetesServiceVariables } from '@relevo/node/config/service-links';
 import { StartError } from '@relevo/node/start-error';
 import type { ClientLimits } from '@relevo/runtime/client-limits';
 import { codecs } from '@relevo/runtime/compression';
 import { adaptHeapGrowth } from '@relevo/runtime/heap-growth';
-import { chosenHeapBytes, heapLimitBytes } from '@relevo/runtime/heap-limit';
+import { configuredHeapBytes, heapLimitBytes } from '@relevo/runtime/heap-limit';
 import { ownAddresses } from '@relevo/runtime/host-addresses';
 import type { HttpServer } from '@relevo/runtime/http-server';
 import { logOutput } from '@relevo/runtime/log-output';
@@ -73,7 +73,7 @@ export async function runBroker(
       network: networkOptions(config),
     });
   } catch (error) {
-    printLast(printable(messageOf(error), '\n'));
+    printLast(escapeControlCharacters(messageOf(error), '\n'));
     return EXIT.configuration;
   }
   adaptHeapGrowth(memoryBytes);
@@ -86,7 +86,7 @@ export async function runBroker(
       do: `give its container at least ${MEMORY_BYTES_MIN / 2 ** 20} MiB, and better 1 GiB`,
     });
   }
-  const links = serviceLinksIn(process.env);
+  const links = kubernetesServiceVariables(process.env);
   if (links.length > 0) {
     ports.logger.warn('ignoring variables that Kubernetes sets for a service named relevo', {
       variables: links,
@@ -110,7 +110,7 @@ export async function runBroker(
       codecs,
       ipAddresses: ownAddresses(),
       // V8 allows a heap of 256 MiB however small the container is. In larger ones it takes half.
-      heapBytes: Math.min(heapLimitBytes(), chosenHeapBytes() ?? memoryBytes / 2),
+      heapBytes: Math.min(heapLimitBytes(), configuredHeapBytes() ?? memoryBytes / 2),
       memoryBytes,
     },
     {
@@ -133,7 +133,7 @@ export async function runBroker(
   } catch (error) {
     await stopNode(node, ports);
     ports.logger.flush();
-    end.explained();
+    end.markExplained();
     return reportFailure('cannot start', error);
   }
   if (objectStore !== undefined) {
@@ -149,7 +149,7 @@ export async function runBroker(
   });
   const forced = setTimeout(() => {
     ports.logger.error('the shutdown took too long: exiting now', { limitMs: FORCED_EXIT_MS });
-    end.explained();
+    end.markExplained();
     process.exit(EXIT.failed);
   }, FORCED_EXIT_MS);
   forced.unref();
@@ -158,10 +158,10 @@ export async function runBroker(
   if (isFatal && !failed) ports.logger.info('decommissioned', { reason: cause.message });
   else ports.logger.info('stopped');
   ports.logger.flush();
-  end.explained();
+  end.markExplained();
   if (failed) return reportFailure('has failed', cause);
   const isQuiet = !['debug', 'info'].includes(config['log.level']);
-  if (isFatal && isQuiet) printLast(`relevo: ${printable(cause.message)}`);
+  if (isFatal && isQuiet) printLast(`relevo: ${escapeControlCharacters(cause.message)}`);
   return isClean ? EXIT.ok : EXIT.failed;
 }
 

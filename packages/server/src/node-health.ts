@@ -1,20 +1,20 @@
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
-import type { AddressChange } from '@relevo/node/lifecycle/address-change';
+import type { IpChangeHandler } from '@relevo/node/lifecycle/address-change';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import type { Members } from '@relevo/node/security/members';
+import type { PeerAuth } from '@relevo/node/security/members';
 import type { PartitionManager, PartitionsStatus } from '@relevo/replicas/partition-manager';
 import type { NodeState } from '@relevo/services/core/node-description';
 
 /** The health of a node, for `/readyz`, for clients and for operators. */
 export class NodeHealth {
-  readonly #addressChange: AddressChange;
+  readonly #addressChange: IpChangeHandler;
   readonly #freshness: MetadataFreshness;
   readonly #directory: LogDirectory;
   readonly #partitions: PartitionManager | undefined;
-  readonly #members: Members | undefined;
+  readonly #members: PeerAuth | undefined;
 
   constructor(parts: {
-    readonly addressChange: AddressChange;
+    readonly addressChange: IpChangeHandler;
     readonly freshness: MetadataFreshness;
     readonly directory: LogDirectory;
     /** The broker's replicas. Undefined if the node is not a broker. */
@@ -22,7 +22,7 @@ export class NodeHealth {
     /**
      * Authenticates other nodes with the cluster secret. Undefined if the cluster has no secret.
      */
-    readonly members: Members | undefined;
+    readonly members: PeerAuth | undefined;
   }) {
     this.#addressChange = parts.addressChange;
     this.#freshness = parts.freshness;
@@ -33,7 +33,7 @@ export class NodeHealth {
 
   /** Why the node should get no traffic now; undefined: it is ready. */
   unready(excluded?: 'disk'): string | undefined {
-    const why = this.#addressChange.pending ?? this.#freshness.cutOff;
+    const why = this.#addressChange.pending ?? this.#freshness.isolationReason;
     if (why !== undefined) {
       const trouble = this.#members?.trouble;
       return trouble === undefined ? why : `${why}: ${trouble}`;

@@ -5,18 +5,18 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { GroupConsumers } from '@relevo/groups/relayed/group-consumers';
 import type { InspectionServices } from '@relevo/http-server/inspection/create-inspection';
 import type { StatelessServices } from '@relevo/http-server/stateless/create-stateless';
-import type { Component } from '@relevo/node/component';
+import type { NodeComponent } from '@relevo/node/component';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
 import type { InternalTopics } from '@relevo/node/coordinators/internal-topics';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { QuorumView } from '@relevo/node/metadata/cluster-description';
 import type { StartError } from '@relevo/node/start-error';
-import type { TimekeeperOptions } from '@relevo/node/time/timekeeper';
+import type { ClockSynchronizerOptions } from '@relevo/node/time/timekeeper';
 import type { ShareIo } from '@relevo/queues/shares/share-io';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import type { Authorizer } from '@relevo/services/core/access';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
-import type { ProducerIds } from '@relevo/services/core/producer-ids';
+import type { ProducerIdAllocator } from '@relevo/services/core/producer-ids';
 import type { Relay } from '@relevo/services/relay/relay';
 
 /** A node of the cluster: a controller, a broker, or both. */
@@ -56,7 +56,7 @@ export interface Node {
    * Returns the function that creates the handler of the HTTP API, or undefined if the node does
    * not serve that API.
    */
-  httpDoor(): Component['http'];
+  httpDoor(): NodeComponent['http'];
   /** Adds a listener that is called once, when the node has failed and must be stopped. */
   onFatal(listener: (reason: StartError) => void): void;
 }
@@ -65,7 +65,7 @@ export interface Node {
 export interface BrokerParts {
   readonly partitions: PartitionIo;
   readonly controller: ControllerAdminClient;
-  readonly producerIds: ProducerIds;
+  readonly producerIds: ProducerIdAllocator;
   readonly relay: Relay;
   readonly fetchBudget: FetchBudget;
   readonly groupConsumers: GroupConsumers;
@@ -77,7 +77,7 @@ export interface BrokerParts {
 }
 
 /** Options that apply to one start of a node, and cannot be set in its configuration file. */
-export interface StartOptions extends TimekeeperOptions {
+export interface StartOptions extends ClockSynchronizerOptions {
   /**
    * Decides what clients may do. By default the ACLs in the metadata decide, as `acl.mode` says.
    */
@@ -90,7 +90,7 @@ export interface StartOptions extends TimekeeperOptions {
   /** A metadata snapshot is taken after this many entries; default: see `RaftDriverOptions`. */
   readonly snapshotEntries?: number;
   /** Creates extra components that start and stop with the broker. Used by tests and `relevo backup drill`. */
-  readonly components?: (parts: BrokerParts) => readonly Component[];
+  readonly components?: (parts: BrokerParts) => readonly NodeComponent[];
   /** Called with the new cluster metadata after each change, before the node's components are notified. */
   readonly onImage?: (image: ClusterImage) => void;
   /**

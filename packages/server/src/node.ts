@@ -2,47 +2,47 @@
  * Creates the components of a node, and defines their start order. The clock, disk and network are
  * injected, so the same code runs on a real machine (`main.ts`) and in the simulator.
  */
-import { Objects } from '@relevo/archive/objects';
+import { ArchiveObjects } from '@relevo/archive/objects';
 import type { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import { LocalHealth } from '@relevo/base/local-health';
 import { StateBudgets } from '@relevo/base/state-budgets';
 import type { ClusterImage } from '@relevo/controller/image';
-import { Mapping } from '@relevo/mqtt/services/mapping';
+import { MqttTopicMapping } from '@relevo/mqtt/services/mapping';
 import { ArchiveController } from '@relevo/node/archive/archive-controller';
-import type { Component } from '@relevo/node/component';
-import { followDefaults } from '@relevo/node/config/defaults';
-import { mqttRules } from '@relevo/node/config/mqtt-config';
+import type { NodeComponent } from '@relevo/node/component';
+import { liveClusterDefaults } from '@relevo/node/config/defaults';
+import { parseMqttTopicRules } from '@relevo/node/config/mqtt-config';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import {
   controllerComponent,
   createController,
-  quorumLeadership,
+  quorumHandoverComponent,
 } from '@relevo/node/controller/create-controller';
 import { quorumView } from '@relevo/node/controller/quorum-view';
-import { AddressChange } from '@relevo/node/lifecycle/address-change';
+import { IpChangeHandler } from '@relevo/node/lifecycle/address-change';
 import { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
-import { ChangeOrder } from '@relevo/node/lifecycle/change-order';
+import { AdminChangeOrder } from '@relevo/node/lifecycle/change-order';
 import { ControllerClient } from '@relevo/node/lifecycle/controller-client';
 import { controlledShutdown, createLifecycle } from '@relevo/node/lifecycle/create-lifecycle';
 import { DiskHealthCheck } from '@relevo/node/lifecycle/disk-health-check';
-import { watchDistance } from '@relevo/node/lifecycle/distance-watch';
+import { watchControllerLatency } from '@relevo/node/lifecycle/distance-watch';
 import { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import { Reachability } from '@relevo/node/lifecycle/reachability';
-import { retire } from '@relevo/node/lifecycle/retirement';
-import { ExpiryKeeper } from '@relevo/node/metadata/expiry-keeper';
+import { NodeReachability } from '@relevo/node/lifecycle/reachability';
+import { markDecommissioned } from '@relevo/node/lifecycle/retirement';
+import { RetentionClock } from '@relevo/node/metadata/expiry-keeper';
 import { KnownVoters } from '@relevo/node/metadata/known-voters';
-import { createFollower } from '@relevo/node/metadata/metadata-follower';
+import { createMetadataFollower } from '@relevo/node/metadata/metadata-follower';
 import { MetadataPublisher } from '@relevo/node/metadata/metadata-publisher';
-import { OtherNodes } from '@relevo/node/metadata/other-nodes';
-import { createQuorumNames } from '@relevo/node/metadata/quorum-names';
+import { PeerNodeClient } from '@relevo/node/metadata/other-nodes';
+import { createVoterAddressCheck } from '@relevo/node/metadata/quorum-names';
 import { featuresComponent, supportedFeatures } from '@relevo/node/metadata/supported-features';
 import type { NodeDeps } from '@relevo/node/node-deps';
 import { BrokerCalls } from '@relevo/node/peers/broker-calls';
-import { expectingCluster, expectingNodes } from '@relevo/node/peers/own-cluster';
-import { createMembers } from '@relevo/node/security/create-members';
+import { withExpectedClusterId, withExpectedNodeId } from '@relevo/node/peers/own-cluster';
+import { createPeerAuth } from '@relevo/node/security/create-members';
 import { StartError } from '@relevo/node/start-error';
-import { Timekeeper } from '@relevo/node/time/timekeeper';
+import { ClockSynchronizer } from '@relevo/node/time/timekeeper';
 import { createClusterServices } from '@relevo/services/core/cluster-services';
 import { createFetchBudget } from '@relevo/services/core/fetch-budget';
 import { createSecurity } from '@relevo/services/security/create-security';
@@ -52,22 +52,26 @@ import { Listeners } from './listeners.ts';
 import { NodeHealth } from './node-health.ts';
 import type { Node, StartOptions } from './node-types.ts';
 import {
-  createPartitions,
+  createPartitionManager,
   loadReportsComponent,
   partitionsComponent,
 } from './create-partitions.ts';
 import { RunningNode } from './running-node.ts';
-import type { Assembled, Opened } from './running-node.ts';
+import type { NodeParts, OpenedDataDirectory } from './running-node.ts';
 
 const DEFAULT_HEAP_BYTES = 4 * 1024 ** 3;
 
 export const createNode = (config: NodeConfig, deps: NodeDeps, options: StartOptions = {}): Node =>
   new RunningNode(config, deps, (opened) => assemble(config, opened, options));
 
-function assemble(config: NodeConfig, given: Opened, options: StartOptions): Assembled {
+function assemble(
+  config: NodeConfig,
+  given: OpenedDataDirectory,
+  options: StartOptions,
+): NodeParts {
   const opened = { ...given, roundTripMs: config['cluster.round.trip.ms'] };
   const { settings, directory, onFatal } = opened;
-  const defaults = followDefaults(settings, options.defaults);
+  const defaults = liveClusterDefaults(settings, options.defaults);
   const topicDefaults = defaults.topic;
   const publisher = new MetadataPublisher(opened);
   publisher.subscribe((_, changed) => options.onImage?.(changed));
@@ -81,17 +85,17 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
   const idAt = (address: string): number | undefined =>
     known.voters().find((voter) => voter.address === address)?.id ??
     [...image().brokers.values()].find(({ peerAddress }) => peerAddress === address)?.id;
-  const toNodes = expectingNodes(opened.transport, config['cluster.id'], idAt);
-  const members = createMembers(config, { ...opened, transport: toNodes }, publisher, known);
+  const toNodes = withExpectedNodeId(opened.transport, config['cluster.id'], idAt);
+  const members = createPeerAuth(config, { ...opened, transport: toNodes }, publisher, known);
   const transport = members?.transport ?? toNodes;
   const supported = supportedFeatures(config, options.features);
   const stateBudgets = new StateBudgets(opened.heapBytes ?? DEFAULT_HEAP_BYTES, opened);
   const ports = { ...opened, transport, stateBudgets, localHealth: new LocalHealth(opened) };
-  const expiry: ExpiryKeeper = new ExpiryKeeper(
+  const expiry: RetentionClock = new RetentionClock(
     { ...opened, image, controller: () => controller?.controller },
     { pauses: options.pausesExpiry ?? true },
   );
-  const objects = new Objects(opened);
+  const objects = new ArchiveObjects(opened);
   const deps = { ...ports, publisher, image, supported, known, objects, expiry };
   const measured = { ...deps, timers: deps.localHealth.timers };
   // Calls to other nodes carry the expected cluster id. A mismatch is retried, because stale DNS
@@ -100,7 +104,7 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
   // retried forever.
   const isNew = (): boolean => directory.incarnations.length <= 1 && image().brokers.size === 0;
   const expected = (): string | undefined => (isNew() ? undefined : config['cluster.id']);
-  const inCluster = { ...deps, transport: expectingCluster(transport, expected) };
+  const inCluster = { ...deps, transport: withExpectedClusterId(transport, expected) };
 
   // Create the components that track the cluster's metadata, and register this node in it.
   const sessionTimeoutMs = config['broker.session.timeout.ms'];
@@ -110,13 +114,13 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
   const controller = config['process.roles'].includes('controller')
     ? createController(config, measured, defaults, options)
     : undefined;
-  const follower = controller === undefined ? createFollower(config, deps) : undefined;
-  const names = createQuorumNames(config, deps, () => known.voters());
+  const follower = controller === undefined ? createMetadataFollower(config, deps) : undefined;
+  const names = createVoterAddressCheck(config, deps, () => known.voters());
   const refused = (error: ApiError): void => {
-    if (error.code === 'BROKER_DECOMMISSIONED') void retire(config, deps).then(onFatal);
+    if (error.code === 'BROKER_DECOMMISSIONED') void markDecommissioned(config, deps).then(onFatal);
     else onFatal(new StartError('configuration', error.message));
   };
-  const onCounted = watchDistance(deps, config['controller.quorum.heartbeat.interval.ms']);
+  const onCounted = watchControllerLatency(deps, config['controller.quorum.heartbeat.interval.ms']);
   const lifecycle = config['process.roles'].includes('broker')
     ? createLifecycle(config, {
         ...measured,
@@ -128,14 +132,14 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
         isAddressPending: (): boolean => addressChange.pending !== undefined,
       })
     : undefined;
-  const order = new ChangeOrder(deps);
+  const order = new AdminChangeOrder(deps);
   const controllerAdmin = new ControllerAdminClient(client, { ...deps, order });
   const freshness = new MetadataFreshness({ ...deps, controller: controllerAdmin, lifecycle });
-  const isServing = (): boolean => freshness.cutOff === undefined;
-  const otherNodes = new OtherNodes(config['node.id'], inCluster);
-  const reachability = new Reachability(config, { image, otherNodes, isServing });
-  const timekeeper = new Timekeeper(config['node.id'], { ...deps, otherNodes }, options);
-  const addressChange = new AddressChange(config, {
+  const isServing = (): boolean => freshness.isolationReason === undefined;
+  const otherNodes = new PeerNodeClient(config['node.id'], inCluster);
+  const reachability = new NodeReachability(config, { image, otherNodes, isServing });
+  const timekeeper = new ClockSynchronizer(config['node.id'], { ...deps, otherNodes }, options);
+  const addressChange = new IpChangeHandler(config, {
     ...deps,
     reachability,
     topicDefaults,
@@ -146,7 +150,7 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
   // Services for clients.
   const partitions =
     lifecycle &&
-    createPartitions(
+    createPartitionManager(
       config,
       { ...deps, client, lifecycle, freshness, diskHealthCheck },
       topicDefaults,
@@ -161,7 +165,7 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
     topicDefaults,
     brokerCalls,
   };
-  const mqttMapping = new Mapping(mqttRules(config));
+  const mqttMapping = new MqttTopicMapping(parseMqttTopicRules(config));
   const { revocations, auditLog, admitMonitor, ...security } = createSecurity(
     config,
     { ...below, partitions, topicsOfMqttFilter: (filter) => mqttMapping.targetsOf(filter) },
@@ -184,7 +188,7 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
 
   // Components start in this order, and stop in reverse. They also get metadata changes in this
   // order, so the partitions apply a change before the services that could reveal it to clients.
-  const components: readonly Component[] = [
+  const components: readonly NodeComponent[] = [
     {
       name: 'data directory',
       stop: () =>
@@ -219,7 +223,7 @@ function assemble(config: NodeConfig, given: Opened, options: StartOptions): Ass
     ...(services ?? []),
     clusterServices,
     metadataOverGrpc(config, { ...node, ...cluster }),
-    quorumLeadership(controller?.quorum, deps),
+    quorumHandoverComponent(controller?.quorum, deps),
     { name: 'quorum names', start: () => names.start(), stop: () => names.close() },
     ...(lifecycle === undefined ? [] : [controlledShutdown(lifecycle, config, deps)]),
     {

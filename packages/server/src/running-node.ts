@@ -2,32 +2,32 @@
 import { defined } from '@relevo/base/assert';
 import type { Origin } from '@relevo/base/ports';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
-import type { Component } from '@relevo/node/component';
+import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { NodeSettings } from '@relevo/node/config/node-settings';
-import { retirementOf } from '@relevo/node/lifecycle/retirement';
+import { decommissionedReason } from '@relevo/node/lifecycle/retirement';
 import type { QuorumView } from '@relevo/node/metadata/cluster-description';
 import type { NodeDeps } from '@relevo/node/node-deps';
-import { startError } from '@relevo/node/start-error';
+import { toStartError } from '@relevo/node/start-error';
 import type { StartError } from '@relevo/node/start-error';
 import { ClusterClock } from '@relevo/node/time/cluster-clock';
 import { DecompressionBudget } from '@relevo/record/decompression-budget';
-import { openDirectory } from './data-directory.ts';
+import { lockDataDirectory } from './data-directory.ts';
 import type { NodeHealth } from './node-health.ts';
 import type { Node } from './node-types.ts';
-import { ReservingDisk } from '@relevo/log/files/descriptor-reserve';
+import { DescriptorReservingDisk } from '@relevo/log/files/descriptor-reserve';
 
 /** The parts of a node, which are built once its data directory is open. */
-export interface Assembled {
-  readonly components: readonly Component[];
+export interface NodeParts {
+  readonly components: readonly NodeComponent[];
   readonly health: NodeHealth;
   readonly admitMonitor: Node['admitMonitor'];
   readonly quorum: () => QuorumView | undefined;
 }
 
-type Assemble = (opened: Opened) => Assembled;
+type Assemble = (opened: OpenedDataDirectory) => NodeParts;
 
-export interface Opened extends NodeDeps {
+export interface OpenedDataDirectory extends NodeDeps {
   readonly clock: ClusterClock;
   readonly settings: NodeSettings;
   readonly directory: LogDirectory;
@@ -39,9 +39,9 @@ export class RunningNode implements Node {
   readonly settings: NodeSettings;
   readonly #config: NodeConfig;
   readonly #deps: NodeDeps;
-  readonly #disk: ReservingDisk;
+  readonly #disk: DescriptorReservingDisk;
   readonly #assemble: Assemble;
-  #node: Assembled | undefined;
+  #node: NodeParts | undefined;
   #starting = false;
   #stopping: Promise<void> | undefined;
   #fatal: StartError | undefined;
@@ -51,7 +51,7 @@ export class RunningNode implements Node {
     this.#config = config;
     this.#assemble = assemble;
     const logger = deps.logger.child({ node: config['node.id'] });
-    this.#disk = new ReservingDisk({ ...deps, logger });
+    this.#disk = new DescriptorReservingDisk({ ...deps, logger });
     this.#deps = {
       ...deps,
       logger,
@@ -65,9 +65,9 @@ export class RunningNode implements Node {
     this.#starting = true;
     this.#disk.start();
     try {
-      const retirement = retirementOf(this.#config, this.#deps);
+      const retirement = decommissionedReason(this.#config, this.#deps);
       if (retirement !== undefined) return this.#failed(retirement);
-      const directory = openDirectory(this.#config, this.#deps);
+      const directory = lockDataDirectory(this.#config, this.#deps);
       const clock = new ClusterClock(this.#deps.clock);
       try {
         this.#node = this.#assemble({
@@ -84,7 +84,7 @@ export class RunningNode implements Node {
       }
       for (const component of this.#node.components) await component.start?.();
     } catch (error) {
-      throw startError(error);
+      throw toStartError(error);
     }
   }
 
@@ -127,7 +127,7 @@ export class RunningNode implements Node {
     return defined(this.#node, 'a started node').admitMonitor(origin, authorization);
   }
 
-  httpDoor(): Component['http'] {
+  httpDoor(): NodeComponent['http'] {
     return this.#node?.components.find(({ http }) => http !== undefined)?.http;
   }
 

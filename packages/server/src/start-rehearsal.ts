@@ -8,7 +8,7 @@
 import { messageOf } from '@relevo/base/errors';
 import { brokerId, uuid } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
-import { isOlderCopy } from '@relevo/base/incarnation';
+import { isRestoredFromOldCopy } from '@relevo/base/incarnation';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Crc32c, Disk, LogFields, Logger } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -21,10 +21,10 @@ import { LogError } from '@relevo/log/files/log-error';
 import type { PartitionDirectory } from '@relevo/log/files/partition-directory';
 import { OverlayDisk } from '@relevo/log/tools/overlay-disk';
 import type { Finding } from '@relevo/log/tools/verify-log';
-import { imageOf } from '@relevo/node/metadata/metadata-publisher';
+import { imageFromSnapshotAndLog } from '@relevo/node/metadata/metadata-publisher';
 import { VoterDirectory } from '@relevo/quorum/voter-directory';
 
-export interface RehearsalDeps {
+export interface StartDryRunDeps {
   readonly disk: Disk;
   readonly crc32c: Crc32c;
   readonly clock: Clock;
@@ -37,23 +37,23 @@ const REHEARSAL_ID: Uuid = uuid('rehearsalrehearsalrehA');
  * finds wrong. The `path` of a finding is the directory of a log, a file of the data directory, or
  * `root` itself. `isWanted` selects the partition directories to open.
  */
-export async function rehearseStart(
+export async function dryRunStart(
   root: string,
   isWanted: (path: string) => boolean,
-  deps: RehearsalDeps,
+  deps: StartDryRunDeps,
 ): Promise<Finding[]> {
-  const rehearsal = new Rehearsal(root, deps);
+  const rehearsal = new StartDryRun(root, deps);
   await rehearsal.attempt(root, () => rehearsal.run(isWanted));
   return rehearsal.findings;
 }
 
-class Rehearsal {
+class StartDryRun {
   readonly findings: Finding[] = [];
   readonly #root: string;
-  readonly #deps: RehearsalDeps & { readonly logger: Logger };
+  readonly #deps: StartDryRunDeps & { readonly logger: Logger };
   #isReportingLines = true;
 
-  constructor(root: string, deps: RehearsalDeps) {
+  constructor(root: string, deps: StartDryRunDeps) {
     const report = (severity: Finding['severity']) => (message: string, fields?: LogFields) => {
       const path = typeof fields?.['path'] === 'string' ? fields['path'] : root;
       if (this.#isReportingLines) this.findings.push({ severity, path, message });
@@ -83,7 +83,7 @@ class Rehearsal {
     const registered = image?.brokers.get(nodeId);
     const starts = directory.incarnations.slice(0, -1);
     const isOfThisDisk = registered?.directoryId === directory.directoryId;
-    if (isOfThisDisk && isOlderCopy(starts, registered.incarnationId)) {
+    if (isOfThisDisk && isRestoredFromOldCopy(starts, registered.incarnationId)) {
       const message =
         'the cluster knows a start of this data directory that is missing here: it counts as an older copy';
       this.findings.push({ severity: 'damage', path: `${root}/incarnations`, message });
@@ -135,7 +135,7 @@ class Rehearsal {
     const { storage, stored } = await voter.openIntact();
     await storage.close();
     const entries = stored.entries.filter(({ kind }) => kind === 'data');
-    return imageOf(stored.snapshot?.data, entries);
+    return imageFromSnapshotAndLog(stored.snapshot?.data, entries);
   }
 
   async #openLog(
@@ -148,7 +148,7 @@ class Rehearsal {
     const log = directory.openLog({ topic, partition, topicId, config: DEFAULT_LOG_CONFIG, nowMs });
     const current = image && storedPartition(image, topicId, partition)?.leaderEpoch;
     const later = log.epochEntries.find(({ epoch }) => epoch > (current ?? Infinity));
-    await directory.drop(name);
+    await directory.closeOffline(name);
     if (later === undefined) return;
     const what = `it has leader epoch ${later.epoch} at offset ${later.startOffset}`;
     throw new LogError('corrupt', `${what}, but the partition is at epoch ${current}`);

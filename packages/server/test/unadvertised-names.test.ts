@@ -1,7 +1,7 @@
 /** Hints to callers that connected with another name than the broker advertises. */
 import { ANONYMOUS, SILENT_LOGGER } from '@relevo/base/ports';
 import type { Logger } from '@relevo/base/ports';
-import { UnadvertisedNames } from '#compiled/grpc/unadvertised-names';
+import { UnadvertisedHostHints } from '#compiled/grpc/unadvertised-names';
 import { expect, test, vi } from 'vitest';
 
 const INSIDE = { listener: 'inside', address: 'broker-1:9093' };
@@ -16,7 +16,7 @@ function hintsOf(
     ...SILENT_LOGGER,
     info: (_, fields) => hints.push(String(fields?.['hint'])),
   };
-  const names = new UnadvertisedNames(logger, advertised);
+  const names = new UnadvertisedHostHints(logger, advertised);
   for (const [listener, authority] of reached)
     names.reached({ address: '', authority, listener, principal: ANONYMOUS });
   return hints;
@@ -76,7 +76,7 @@ test.each([
   ['broker-1:9093', 'orders:9093', 1],
 ])('a node at %s that is called as %s logs %i lines', (address, authority, lines) => {
   const info = vi.fn();
-  const names = new UnadvertisedNames({ ...SILENT_LOGGER, info }, [
+  const names = new UnadvertisedHostHints({ ...SILENT_LOGGER, info }, [
     { listener: 'inside', address },
   ]);
   names.reached({ authority, listener: 'inside' });

@@ -1,6 +1,6 @@
 /** Removing the registration of a broker, with real sessions. */
 import { brokerId } from '@relevo/base/ids';
-import { CLUSTER } from '#compiled/core/access';
+import { INTERNAL_CALLER } from '#compiled/core/access';
 import { MetadataWatches } from '#compiled/core/metadata-watches';
 import { expect, test } from 'vitest';
 import { ControllerWorld } from '../../node/test/controller/controller-world.ts';
@@ -20,7 +20,7 @@ test('only a broker that is gone can be removed; when it starts again, it regist
     const { publisher, ports } = cluster.node(2);
     const watches = new MetadataWatches({ ...ports, topics: knownTopics(() => publisher.image()) });
     publisher.subscribe((delta) => watches.imageChanged(delta));
-    watches.watch(CLUSTER, [], {
+    watches.watch(INTERNAL_CALLER, [], {
       send: ({ brokers }) => {
         if (brokers.length > 0) told = brokers.map(({ id }) => id);
         return true;

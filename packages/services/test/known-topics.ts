@@ -1,10 +1,13 @@
 import type { ClusterImage } from '@relevo/controller/image';
-import { Access } from '#compiled/core/access';
-import { Topics } from '#compiled/core/topics';
+import { AccessControl } from '#compiled/core/access';
+import { TopicMetadataService } from '#compiled/core/topics';
 
 /** The topics of a node that is always up to date. */
-export const knownTopics = (image: () => ClusterImage, access: Access = new Access()): Topics =>
-  new Topics({
+export const knownTopics = (
+  image: () => ClusterImage,
+  access: AccessControl = new AccessControl(),
+): TopicMetadataService =>
+  new TopicMetadataService({
     clusterId: 'test',
     access,
     image,

@@ -2,22 +2,26 @@
 import type { AppendOutcome } from '@relevo/replicas/partition-io';
 import { Prng } from '@relevo/simulation/prng';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
-import { Access, CLUSTER } from '#compiled/core/access';
+import { AccessControl, INTERNAL_CALLER } from '#compiled/core/access';
 import { ProduceWindow } from '#compiled/core/produce-window';
-import { ProducerGate } from '#compiled/core/producer-gate';
-import { Produces } from '#compiled/core/produces';
-import { HELD_BYTES_MAX, Held, assertRoomInAll } from '#compiled/relay/plain-queue';
+import { ProducerBackpressure } from '#compiled/core/producer-gate';
+import { ProduceRequestHandler } from '#compiled/core/produces';
+import {
+  PENDING_BYTES_MAX,
+  PendingByteCounter,
+  assertBrokerHasRoom,
+} from '#compiled/relay/plain-queue';
 import { expect, test } from 'vitest';
 
 const LIMIT = 10_000;
 
 function started() {
   const appended: ((outcome: AppendOutcome) => void)[] = [];
-  const produces = new Produces({
+  const produces = new ProduceRequestHandler({
     clock: { monotonicMs: () => 0, wallMs: () => 0 },
     metrics: new SimulatedMetrics(),
     partitions: { append: (_, __, ___, done) => void appended.push(done) },
-    access: new Access(),
+    access: new AccessControl(),
     topics: { refusal: () => undefined },
     inFlightBytesMax: LIMIT,
   });
@@ -27,12 +31,12 @@ function started() {
 test('after a pause, the producers that had no turn are first', () => {
   const { produces } = started();
   const turns: string[] = [];
-  let answered = produces.passOn(LIMIT);
+  let answered = produces.countForwarded(LIMIT);
   for (const name of ['a', 'b', 'c']) {
     // Each sends at once what fills the limit.
     const release = (): void => {
       turns.push(name);
-      answered = produces.passOn(LIMIT);
+      answered = produces.countForwarded(LIMIT);
     };
     produces.attach({ hold: () => undefined, release });
   }
@@ -43,19 +47,19 @@ test('after a pause, the producers that had no turn are first', () => {
 test('a broker is not held back by what this one has passed on, so two never wait for each other', () => {
   const { produces, appended } = started();
   const events: string[] = [];
-  const outletOf = (name: string): Parameters<Produces['attach']>[0] => ({
+  const outletOf = (name: string): Parameters<ProduceRequestHandler['attach']>[0] => ({
     hold: () => events.push(`hold ${name}`),
     release: () => events.push(`release ${name}`),
   });
   produces.attach(outletOf('client'));
   produces.attachBroker(outletOf('broker'));
-  const answered = produces.passOn(LIMIT);
+  const answered = produces.countForwarded(LIMIT);
   expect(events.splice(0)).toEqual(['hold client']);
   answered();
   expect(events.splice(0)).toEqual(['release client']);
   const at = { topicId: 'A'.repeat(22), partition: 0, leaderEpoch: -1 };
   const batch = new Uint8Array(LIMIT);
-  produces.produce(CLUSTER, { ...at, acks: -1, timeoutMs: 0, batch }, () => undefined);
+  produces.produce(INTERNAL_CALLER, { ...at, acks: -1, timeoutMs: 0, batch }, () => undefined);
   expect(events.splice(0)).toEqual(['hold client', 'hold broker']);
   appended[0]?.({ kind: 'refused', code: 'THROTTLED', message: '', written: 'no' });
   expect(events).toEqual(['release broker', 'release client']);
@@ -71,11 +75,11 @@ function throughOneLink({
 }) {
   let [nowMs, freeMs, sentBytes] = [0, 0, 0];
   const link: { dueMs: number; done: (outcome: unknown) => void }[] = [];
-  const produces = new Produces({
+  const produces = new ProduceRequestHandler({
     clock: { monotonicMs: () => nowMs },
     timers: { after: () => undefined },
     metrics: new SimulatedMetrics(),
-    access: new Access(),
+    access: new AccessControl(),
     topics: { refusal: () => undefined },
     partitions: {
       append: (_, batch, __, done) => {
@@ -95,7 +99,7 @@ function throughOneLink({
         tookMs.push(nowMs - fromMs);
         sentBytes += bytes;
       };
-      if (!isHeld) produces.produce(CLUSTER, request, done, outlet);
+      if (!isHeld) produces.produce(INTERNAL_CALLER, request, done, outlet);
     };
     const release = (): void => {
       isHeld = false;
@@ -158,7 +162,7 @@ test('leaders that share their disks do not drive up the targets of each other',
 test('a stuck partition pauses the heavy producers of other partitions only for seconds', () => {
   let nowMs = 0;
   let timer;
-  const gate = new ProducerGate(64e6, {
+  const gate = new ProducerBackpressure(64e6, {
     clock: { monotonicMs: () => nowMs },
     timers: { after: (ms, run) => (timer = { ms, run, cancel: () => (timer = undefined) }) },
   });
@@ -180,11 +184,11 @@ test('a stuck partition pauses the heavy producers of other partitions only for 
 
 test('a relay that large writes have filled still takes small ones, up to a limit', () => {
   const write = (heldBytes: number, bytes: number) => () => {
-    const held = new Held();
+    const held = new PendingByteCounter();
     held.add('orders', heldBytes);
-    assertRoomInAll(held, 'orders', [{ records: [], bytes }]);
+    assertBrokerHasRoom(held, 'orders', [{ records: [], bytes }]);
   };
-  expect(write(HELD_BYTES_MAX, 100)).not.toThrow();
-  expect(write(HELD_BYTES_MAX, 100_000)).toThrow('try again later');
-  expect(write(1.125 * HELD_BYTES_MAX, 100)).toThrow('try again later');
+  expect(write(PENDING_BYTES_MAX, 100)).not.toThrow();
+  expect(write(PENDING_BYTES_MAX, 100_000)).toThrow('try again later');
+  expect(write(1.125 * PENDING_BYTES_MAX, 100)).toThrow('try again later');
 });

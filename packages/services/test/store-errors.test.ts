@@ -2,7 +2,7 @@ import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { SimulatedStore } from '@relevo/simulation/simulated-store';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
-import { Fetches } from '#compiled/core/fetches';
+import { FetchRequestHandler } from '#compiled/core/fetches';
 import { CLUSTER } from '#compiled/core/caller';
 import { expect, test } from 'vitest';
 
@@ -27,7 +27,7 @@ test('a client without back-off does not spin while the store is down', async ()
     );
     store.outage();
 
-    const fetches = new Fetches({ ...broker, topics: { refusal: () => undefined } });
+    const fetches = new FetchRequestHandler({ ...broker, topics: { refusal: () => undefined } });
     const request = { partitions: [at], maxWaitMs: 30_000, minBytes: 1, maxBytes: 0 };
     const fetch = () =>
       fetches.fetch(CLUSTER, request, ([{ outcome }]) => {

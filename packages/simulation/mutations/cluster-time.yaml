@@ -36,7 +36,7 @@
   edits:
     - file: node/src/time/cluster-clock.ts
       right: |-
-        !agree(hostOriginMs, this.#hostOriginMs)
+        !clocksAgree(hostOriginMs, this.#hostOriginMs)
       wrong: |-
         false
   caughtBy: { scenario: wrong-clocks, profile: minority, seed: 1 }
@@ -52,7 +52,7 @@
         if (false) return
     - file: node/src/controller/topic-deletions.ts
       right: |-
-        if (!isSettled(this.#deps.clock)) throw
+        if (!isWallClockSettled(this.#deps.clock)) throw
       wrong: |-
         if (false) throw
   caughtBy: { scenario: drills, profile: clock-cut-controller, seed: 1 }
@@ -133,7 +133,7 @@
         await undefined;
     - file: node/src/controller/topic-deletions.ts
       right: |-
-        if (!isSettled(this.#deps.clock)) throw
+        if (!isWallClockSettled(this.#deps.clock)) throw
       wrong: |-
         if (false) throw
   caughtBy: { scenario: drills, profile: clock-starting-controller, seed: 1 }
@@ -144,7 +144,7 @@
   edits:
     - file: node/src/controller/topic-deletions.ts
       right: |-
-        if (!isSettled(this.#deps.clock)) throw
+        if (!isWallClockSettled(this.#deps.clock)) throw
       wrong: |-
         if (false) throw
   caughtBy: { scenario: drills, profile: clock-sleeping-controller, seed: 1 }
@@ -155,8 +155,8 @@
   edits:
     - file: node/src/lifecycle/metadata-freshness.ts
       right: |-
-        isValid: () => lifecycle.hasStrictLease && isSettled(clock),
-        isValidOrExtended: () => !lifecycle.fenced && isSettled(clock),
+        isValid: () => lifecycle.hasStrictLease && isWallClockSettled(clock),
+        isValidOrExtended: () => !lifecycle.fenced && isWallClockSettled(clock),
       wrong: |-
         isValid: () => lifecycle.hasStrictLease,
         isValidOrExtended: () => !lifecycle.fenced,
@@ -168,7 +168,7 @@
   edits:
     - file: node/src/metadata/expiry-keeper.ts
       right: |-
-        isSettled(clock) ? Infinity : (this.#last?.ranMs ?? 0)
+        isWallClockSettled(clock) ? Infinity : (this.#last?.ranMs ?? 0)
       wrong: |-
         Infinity
   caughtBy: { scenario: drills, profile: clock-starting-broker, seed: 1 }

@@ -101,7 +101,7 @@
   edits:
     - file: controller/src/brokers/degradation.ts
       right: |-
-        if (isAutomatic && isAnother) return decided([]);
+        if (isAutomatic && isAnother) return decisionOf([]);
       wrong: ''
     - file: controller/src/brokers/slow-brokers.ts
       right: |-
@@ -187,10 +187,14 @@
   edits:
     - file: controller/src/brokers/broker-commands.ts
       right: |-
-        if (known.directoryId !== directoryId || !isOlderCopy(incarnations, known.incarnationId)) return;
+        if (
+          known.directoryId !== directoryId ||
+          !isRestoredFromOldCopy(incarnations, known.incarnationId)
+        )
+          return;
       wrong: |-
         return;
-        if (known.directoryId !== directoryId || !isOlderCopy(incarnations, known.incarnationId)) return;
+        if (known.directoryId !== directoryId || !isRestoredFromOldCopy(incarnations, known.incarnationId)) return;
   caughtBy: { scenario: older-disk, seed: 5 }
   says: L6
 
@@ -318,9 +322,9 @@
   edits:
     - file: node/src/controller/session-streams.ts
       right: |-
-        if (unheard.size === 0) this.#stockTaken(stock);
+        if (unheard.size === 0) this.#finishLivenessSurvey(stock);
       wrong: |-
-        this.#stockTaken(stock);
+        this.#finishLivenessSurvey(stock);
   caughtBy: { scenario: damaged-restart, seed: 23 }
   says: leader -1
 

@@ -3,7 +3,7 @@
   edits:
     - file: controller/src/cluster/expiry-pause.ts
       right: |-
-        return wallMs - last.ranMs > GAP_MS ? { heldMs: last.ranMs, untilMs: 0 } : undefined;
+        return wallMs - last.ranMs > DOWNTIME_GAP_MS ? { heldMs: last.ranMs, untilMs: 0 } : undefined;
       wrong: |-
         return undefined;
   caughtBy: { scenario: drills, profile: gap-without-controller, seed: 1 }
@@ -101,7 +101,7 @@
   edits:
     - file: replicas/src/cleanup/retention.ts
       right: |-
-        return this.#needsRoom(partition) ? clock.wallMs() : expiry.nowMs();
+        return this.#isDiskNearlyFull(partition) ? clock.wallMs() : expiry.nowMs();
       wrong: |-
         return expiry.nowMs();
   caughtBy: { scenario: drills, profile: gap-full-disk, seed: 1 }

@@ -58,7 +58,7 @@
   edits:
     - file: controller/src/topics/purge-policy.ts
       right: |-
-        this.#futureDates.countedMs(topic.id, deletedMs, now)
+        this.#futureDates.elapsedSinceSeenMs(topic.id, deletedMs, now)
       wrong: |-
         0
   caughtBy: { scenario: drills, profile: future-deletion, seed: 1 }

@@ -64,7 +64,7 @@
   edits:
     - file: log/src/partition/partition-log.ts
       right: |-
-        const isWritten = parts.config.flushMode === 'os' && !parts.hasTail;
+        const isWritten = parts.config.flushMode === 'os' && !parts.hasBufferedAppends;
       wrong: |-
         const isWritten = parts.config.flushMode === 'os';
     - file: log/src/partition/segment-writer.ts
@@ -80,13 +80,13 @@
   edits:
     - file: log/src/journal/tailed-file.ts
       right: |-
-        this.writeTail();
+        this.writeBuffered();
         await this.#file.datasync();
       wrong: |-
         await this.#file.datasync();
     - file: log/src/segment/durability.ts
       right: |-
-        this.#deps.writeTail?.();
+        this.#deps.writeBuffered?.();
         const mustRelease = this.#mustRelease;
       wrong: |-
         const mustRelease = this.#mustRelease;
@@ -98,7 +98,7 @@
   edits:
     - file: log/src/segment/durability.ts
       right: |-
-        return !this.#isNew && !this.hasWork && this.#deps.journal?.acceptsAppends === true;
+        return !this.#isNew && !this.needsFileSync && this.#deps.journal?.acceptsAppends === true;
       wrong: |-
         return !this.#isNew && this.#deps.journal?.acceptsAppends === true;
   caughtBy: { scenario: journal, seed: 7 }
@@ -382,9 +382,9 @@
   edits:
     - file: log/src/files/partition-directory.ts
       right: |-
-        export const isOrdinaryTopic = (topic: string): boolean => topic.length <= ORDINARY_TOPIC_MAX;
+        export const fitsDirectoryName = (topic: string): boolean => topic.length <= ORDINARY_TOPIC_MAX;
       wrong: |-
-        export const isOrdinaryTopic = (topic: string): boolean => true;
+        export const fitsDirectoryName = (topic: string): boolean => true;
   caughtBy: { scenario: names, seed: 2 }
   says: N1
 
@@ -404,9 +404,12 @@
   edits:
     - file: log/src/files/steps.ts
       right: |-
-        export async function runInSlices<Result>(steps: Steps<Result>, pace: Pace): Promise<Result> {
+        export async function runInSlices<Result>(
+          steps: Steps<Result>,
+          pace: YieldPolicy,
+        ): Promise<Result> {
       wrong: |-
-        export async function runInSlices<Result>(steps: Steps<Result>, pace: Pace): Promise<Result> {
+        export async function runInSlices<Result>(steps: Steps<Result>, pace: YieldPolicy): Promise<Result> {
           return runNow(steps);
   caughtBy: { scenario: large-logs, seed: 2 }
   says: a heartbeat of broker-2 was \d+ ms late
@@ -543,11 +546,11 @@
   edits:
     - file: log/src/files/descriptor-reserve.ts
       right: |-
-        if (shortage !== undefined) throw noDescriptors(shortage);
+        if (shortage !== undefined) throw noDescriptorsError(shortage);
       wrong: ''
     - file: log/src/partition/segment-writer.ts
       right: |-
-        if (lacksDescriptors(error)) throw noDescriptors(error);
+        if (lacksDescriptors(error)) throw noDescriptorsError(error);
       wrong: ''
   caughtBy: { scenario: open-files, seed: 1 }
   says: failed-open|EMFILE

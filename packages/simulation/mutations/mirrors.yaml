@@ -73,7 +73,7 @@
   edits:
     - file: mirrors/src/handover/rewinder.ts
       right: |-
-        const state = moment ? await readState(this.#deps, moment) : new Map<string, Uint8Array>();
+        const state = moment ? await readMirroredState(this.#deps, moment) : new Map<string, Uint8Array>();
       wrong: |-
         const state = new Map<string, Uint8Array>();
   caughtBy: { scenario: swarm, profile: sites, seed: 686 }

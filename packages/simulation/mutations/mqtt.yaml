@@ -47,9 +47,9 @@
     - file: coordination/src/mqtt/retained-shard.ts
       right: |-
         if (this.#hasReached(request.before))
-          return { ...NOTHING, replies: reply(to, this.#find(request)) };
+          return { ...EMPTY_DECISION, replies: reply(to, this.#find(request)) };
       wrong: |-
-        return { ...NOTHING, replies: reply(to, this.#find(request)) };
+        return { ...EMPTY_DECISION, replies: reply(to, this.#find(request)) };
   caughtBy: { scenario: drills, profile: lagging-retained, seed: 1 }
   says: 'D5:'
 
@@ -117,7 +117,7 @@
   edits:
     - file: mqtt/src/services/predecessors.ts
       right: |-
-        if (!hasEpochs(this.#deps)) return [];
+        if (!supportsSessionEpochs(this.#deps)) return [];
       wrong: |-
         return [];
   caughtBy: { scenario: drills, profile: late-will, seed: 1 }

@@ -212,9 +212,9 @@
   edits:
     - file: log/src/producers/producer-state.ts
       right: |-
-        if (!isOpen && !isLastingId(id)) yield entry;
+        if (!isOpen && !isLastingProducerId(id)) yield entry;
       wrong: |-
-        if (!isLastingId(id)) yield entry;
+        if (!isLastingProducerId(id)) yield entry;
   caughtBy: { scenario: producer-budget, seed: 1 }
   says: 'I4: an open'
 
@@ -223,7 +223,7 @@
   edits:
     - file: log/src/producers/producer-state.ts
       right: |-
-        if (!isOpen && !isLastingId(id)) yield entry;
+        if (!isOpen && !isLastingProducerId(id)) yield entry;
       wrong: |-
         if (!isOpen) yield entry;
   caughtBy: { scenario: producer-budget, seed: 1 }

@@ -4,10 +4,10 @@
   edits:
     - file: kafka-server/src/fetch-sessions.ts
       right: |-
-        const isNew = highWatermark !== this.toldHighWatermark || logStart !== this.toldLogStart;
+        const isNew = highWatermark !== this.sentHighWatermark || logStart !== this.sentLogStart;
       wrong: |-
         this.leaderEpoch = -1;
-        const isNew = highWatermark !== this.toldHighWatermark || logStart !== this.toldLogStart;
+        const isNew = highWatermark !== this.sentHighWatermark || logStart !== this.sentLogStart;
   caughtBy: { scenario: drills, profile: stale-fetch, seed: 1 }
   says: 'stale-epoch: the incremental'
 

@@ -60,9 +60,9 @@
   edits:
     - file: coordination/src/shares/share-partition.ts
       right: |-
-        admitDue(this.jobs, this.#rules, now.wallMs);
+        admitDueJobs(this.jobs, this.#rules, now.wallMs);
       wrong: |-
-        admitDue(this.jobs, this.#rules, Number.MAX_SAFE_INTEGER);
+        admitDueJobs(this.jobs, this.#rules, Number.MAX_SAFE_INTEGER);
   caughtBy: { scenario: queues, seed: 1 }
   says: 'early:'
 
@@ -72,9 +72,9 @@
     - file: coordination/src/shares/share-partition.ts
       right: |-
         if (range.member === undefined) this.#giveBack(range);
-        else this.#fail(range, { type: 'abandoned', error: ABANDONED.byLock });
+        else this.#fail(range, { type: 'abandoned', error: ABANDONED_JOB_ERRORS.byLock });
       wrong: |-
-        this.#fail(range, { type: 'abandoned', error: ABANDONED.byLock });
+        this.#fail(range, { type: 'abandoned', error: ABANDONED_JOB_ERRORS.byLock });
   caughtBy: { scenario: queues, seed: 4 }
   says: S3 miscounted|unfounded-dead-letter
 

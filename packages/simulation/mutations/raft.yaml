@@ -31,9 +31,14 @@
   edits:
     - file: raft/src/election.ts
       right: |-
-        export function answerPreVote(core: Core, message: Message, body: PreVote, nowMs: number): void {
+        export function answerPreVote(
+          core: RaftCore,
+          message: Message,
+          body: PreVote,
+          nowMs: number,
+        ): void {
       wrong: |-
-        export function answerPreVote(core: Core, message: Message, body: PreVote, nowMs: number): void {
+        export function answerPreVote(core: RaftCore, message: Message, body: PreVote, nowMs: number): void {
           if (core.leaderContact) core.leaderContact = { ...core.leaderContact, atMs: nowMs };
   caughtBy: { scenario: drills, profile: frozen-controller, seed: 1 }
   says: another controller is elected
@@ -61,10 +66,10 @@
         const hasCommitted = true;
     - file: raft/src/leader-state.ts
       right: |-
-        export const leadsForSure = (core: Core, role: LeaderRole): boolean =>
+        export const hasCommittedInTerm = (core: RaftCore, role: LeaderRole): boolean =>
           core.commit >= role.startIndex;
       wrong: |-
-        export const leadsForSure = (core: Core, role: LeaderRole): boolean => true;
+        export const hasCommittedInTerm = (core: RaftCore, role: LeaderRole): boolean => true;
     - file: node/src/controller/controller-service.ts
       right: |-
         await (barrier ? propose(encodeRecords([])) : undefined);
@@ -141,7 +146,7 @@
   edits:
     - file: quorum/src/term-growth.ts
       right: |-
-        const left = this.#left();
+        const left = this.#remainingBudget();
       wrong: |-
         const left = 2 ** 24;
   caughtBy: { scenario: forging-outsider, seed: 4 }
@@ -153,10 +158,10 @@
   edits:
     - file: quorum/src/voter-directory.ts
       right: |-
-        throw damaged(this.#directory, 'the files of the voter are gone');
+        throw damagedFileError(this.#directory, 'the files of the voter are gone');
       wrong: |-
         return;
-        throw damaged(this.#directory, 'the files of the voter are gone');
+        throw damagedFileError(this.#directory, 'the files of the voter are gone');
   caughtBy: { scenario: damaged-voters, seed: 7 }
   says: K1|K2
 
@@ -167,10 +172,10 @@
       right: |-
         const isReady = ({ id }: Member): boolean =>
           shouldVote(id) && silentForMs(status, id, nowMs) < VOTER_TIMEOUT_MS;
-        const promotions = learners.filter(isReady).map(({ id }) => promotion(intents, id));
+        const promotions = learners.filter(isReady).map(({ id }) => promoteLearnerChange(intents, id));
       wrong: |-
         const isReady = ({ id }: Member): boolean => shouldVote(id);
-        const promotions = learners.filter(isReady).map(({ id }) => promotion(intents, id));
+        const promotions = learners.filter(isReady).map(({ id }) => promoteLearnerChange(intents, id));
         if (promotions.length > 0) return promotions;
   caughtBy: { scenario: damaged-voters, seed: 36 }
   says: all are voters and have applied everything
@@ -191,7 +196,7 @@
   edits:
     - file: quorum/src/peer-memory.ts
       right: |-
-        if (known !== undefined && isOlderCopy(incarnations, known)) return known;
+        if (known !== undefined && isRestoredFromOldCopy(incarnations, known)) return known;
       wrong: ''
   caughtBy: { scenario: damaged-voters, seed: 2 }
   says: K1|K2|all are voters and have applied everything
@@ -235,7 +240,7 @@
     - file: quorum/src/member-upkeep.ts
       right: |-
         return returns
-          ? { kind: 'remove', id, intents: withIntent(intents, id, 'returning') }
+          ? { kind: 'remove', id, intents: withVoterIntent(intents, id, 'returning') }
           : { kind: 'remove', id };
       wrong: |-
         return { kind: 'remove', id };

@@ -30,9 +30,9 @@
   edits:
     - file: replicas/src/reading/read-checks.ts
       right: |-
-        return refusalOf(image(), at, leaderEpoch, partition);
+        return leadershipError(image(), at, leaderEpoch, partition);
       wrong: |-
-        return refusalOf(image(), at, -1, partition);
+        return leadershipError(image(), at, -1, partition);
   caughtBy: { scenario: drills, profile: stale-fetch, seed: 1 }
   says: 'stale-epoch: the full'
 
@@ -97,7 +97,7 @@
   edits:
     - file: replication/src/leader-replica.ts
       right: |-
-        const canSpare = others.length >= COPIES_MIN && this.areEnough(others);
+        const canSpare = others.length >= COPIES_MIN && this.satisfiesMinIsr(others);
       wrong: |-
         const canSpare = others.length >= COPIES_MIN;
   caughtBy: { scenario: degraded-brokers, profile: second-loss, seed: 1 }
@@ -108,9 +108,9 @@
   edits:
     - file: replication/src/leader-replica.ts
       right: |-
-        const canSpare = others.length >= COPIES_MIN && this.areEnough(others);
+        const canSpare = others.length >= COPIES_MIN && this.satisfiesMinIsr(others);
       wrong: |-
-        const canSpare = this.areEnough(others);
+        const canSpare = this.satisfiesMinIsr(others);
   caughtBy: { scenario: degraded-brokers, profile: second-loss, seed: 1 }
   says: out of sync in pair
 
@@ -208,10 +208,10 @@
   edits:
     - file: replicas/src/reading/partition-reader.ts
       right: |-
-        const end = endOf(partition, upTo);
+        const end = readableEndOffset(partition, upTo);
       wrong: |-
         const readsAgain = upTo === 'stable' && offset < attempt.lastStableOffset;
-        const end = endOf(partition, readsAgain ? 'committed' : upTo);
+        const end = readableEndOffset(partition, readsAgain ? 'committed' : upTo);
   caughtBy: { scenario: transactions, seed: 1 }
   says: precommitted-read
 
@@ -221,7 +221,7 @@
   edits:
     - file: replicas/src/reading/read-checks.ts
       right: |-
-        if (!hasLease) return leaseRefusal(lease);
+        if (!hasLease) return invalidLeaseError(lease);
       wrong: ''
     - file: replicas/src/reading/read-checks.ts
       right: |-
@@ -396,7 +396,7 @@
         const { followerReads, image } = this.#deps;
       wrong: |-
         if (options.offset > partition.logEndOffset)
-          return refused({ code: 'OFFSET_OUT_OF_RANGE', message: reason.kind });
+          return refusedRead({ code: 'OFFSET_OUT_OF_RANGE', message: reason.kind });
         const { followerReads, image } = this.#deps;
   caughtBy: { scenario: swarm, profile: zones, seed: 3 }
   says: P8
@@ -474,7 +474,7 @@
   edits:
     - file: replicas/src/reading/read-checks.ts
       right: |-
-        if (!partition.state.isVerified) assertKnowsLatest(partition);
+        if (!partition.state.isVerified) assertLeaderIsCurrent(partition);
       wrong: ''
   caughtBy: { scenario: drills, profile: reader-ahead, seed: 1 }
   says: were read, but
@@ -520,8 +520,8 @@
         if (!this.#registered) return;
       wrong: |-
         if (!this.#registered) {
-          this.#unplaced.start();
-          for (const each of delta.partitions) this.#unplaced.reconcile(each.topic.id, each.partition);
+          this.#unassignedLogs.start();
+          for (const each of delta.partitions) this.#unassignedLogs.reconcile(each.topic.id, each.partition);
         }
         if (!this.#registered) return;
   caughtBy: { scenario: swarm, profile: moves, seed: 75 }

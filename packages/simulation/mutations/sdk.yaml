@@ -6,7 +6,7 @@
       right: |-
         for (let at = 0; at < this.#inFlight; at++) this.#at(at).attempt = undefined;
       wrong: |-
-        if (this.#inFlight > 0) this.#restart(false);
+        if (this.#inFlight > 0) this.#bumpEpoch(false);
         for (let at = 0; at < this.#inFlight; at++) this.#at(at).attempt = undefined;
   caughtBy: { scenario: drills, profile: lost-answer, seed: 1 }
   says: duplicate
@@ -65,10 +65,10 @@
         return claim.leaderEpoch <= (this.of(claim)?.leaderEpoch ?? -Infinity);
     - file: replicas/src/integrity/receipt-reader.ts
       right: |-
-        const isFinal = (leadsEpoch: number | undefined, { leaderEpoch }: ReceiptClaim): boolean =>
+        const isFinal = (leadsEpoch: number | undefined, { leaderEpoch }: ReceiptTokenContent): boolean =>
           leadsEpoch !== undefined && leadsEpoch >= leaderEpoch;
       wrong: |-
-        const isFinal = (leadsEpoch: number | undefined, { leaderEpoch }: ReceiptClaim): boolean => true;
+        const isFinal = (leadsEpoch: number | undefined, { leaderEpoch }: ReceiptTokenContent): boolean => true;
   caughtBy: { scenario: swarm, profile: receipts, seed: 66 }
   says: a true receipt is lost
 

@@ -1,6 +1,6 @@
 /** The scenarios for `npm run simulate -- --scenario NAME`. Each runs with any seed. */
-import type { RunFigures, Scenario } from './cluster/run.ts';
-import { DRILLS, drillsRun } from './drills/drills.ts';
+import type { RunStats, Scenario } from './cluster/run.ts';
+import { DRILLS, drillsScenario } from './drills/drills.ts';
 import { compactionRun } from './scenarios/compaction.ts';
 import { controllerAnswersRun } from './scenarios/controller-answers.ts';
 import { damagedRestartRun } from './scenarios/damaged-restart.ts';
@@ -106,7 +106,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
   'damaged-restart': damagedRestartRun,
   'damaged-voters': damagedVotersRun,
   'degraded-brokers': degradedBrokersRun,
-  drills: drillsRun,
+  drills: drillsScenario,
   failover: failoverRun,
   'flipped-bits': flippedBitsRun,
   'forging-outsider': forgingOutsiderRun,
@@ -151,7 +151,7 @@ export const SCENARIOS: Readonly<Record<ScenarioName, Scenario<ScenarioOptions>>
 };
 
 /** The names that `--profile` accepts. */
-export const PROFILES_OF: Readonly<Partial<Record<ScenarioName, readonly string[]>>> = {
+export const PROFILES_BY_SCENARIO: Readonly<Partial<Record<ScenarioName, readonly string[]>>> = {
   'degraded-brokers': Object.keys(DEGRADATIONS),
   drills: Object.keys(DRILLS),
   'log-injuries': [UNSYNCED_TAILS],
@@ -168,4 +168,4 @@ export const runScenario = (
   name: ScenarioName,
   seed: number | string,
   options: ScenarioOptions = {},
-): Promise<RunFigures> => SCENARIOS[name](seed, options);
+): Promise<RunStats> => SCENARIOS[name](seed, options);

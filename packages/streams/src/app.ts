@@ -4,16 +4,16 @@ import { messageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client';
 import type { MetricsRegistry, Relevo, Topic } from '@relevo/client';
 import {
-  callError,
-  invalid,
+  toRelevoError,
+  invalidArgument,
   memberFactoryOf,
-  portsOf,
-  reportActivity,
-  untilAvailable,
-  withWait,
+  clientPortsOf,
+  registerActivity,
+  retryUntilAvailable,
+  withClusterWait,
 } from '@relevo/client/internal';
 import type { Wait } from '@relevo/client/internal';
-import { mermaidOf } from '@relevo/domain/stream-topology';
+import { mermaidFlowchartOf } from '@relevo/domain/stream-topology';
 import type {
   GlobalTable,
   GlobalTableOptions,
@@ -24,20 +24,20 @@ import type {
   TableOptions,
   WithoutSerializers,
 } from './api.ts';
-import { deploy, reportRefusal } from './instance/deployment.ts';
+import { deploy, reportRefusedDeployment } from './instance/deployment.ts';
 import type { Deployment } from './instance/deployment.ts';
-import { Instance } from './instance/instance.ts';
-import { Counters, register } from './metrics.ts';
+import { StreamsInstance } from './instance/instance.ts';
+import { Counters, registerStreamsMetrics } from './metrics.ts';
 import type { StreamsMetrics } from './metrics.ts';
-import { settingsOf } from './options.ts';
+import { streamsSettings } from './options.ts';
 import type { StreamsOptions } from './options.ts';
-import { storesOf } from './queries.ts';
+import { storeOpenerOf } from './queries.ts';
 import type { OpenStore } from './queries.ts';
 import { loadLevelDb, openDiskStorage } from './state/disk-storage.ts';
 import type { Storage } from './state/local-store.ts';
 import { MemoryStorage } from './state/memory-storage.ts';
 import { GlobalTableBuilder, streamOf, tableOf } from './topology/builder.ts';
-import { Graph, mistake } from './topology/graph.ts';
+import { Graph, topologyError } from './topology/graph.ts';
 
 const READY_POLL_MS = 50;
 
@@ -52,13 +52,13 @@ export class StreamsApp {
   readonly #unregister: (() => void)[] = [];
   readonly #closing = new AbortController();
   #running: Promise<void> | undefined;
-  #instance: Instance | undefined;
+  #instance: StreamsInstance | undefined;
   #isClosed = false;
 
   constructor(options: StreamsOptions) {
-    this.#graph = new Graph(settingsOf(options));
+    this.#graph = new Graph(streamsSettings(options));
     this.id = options.id;
-    this.store = storesOf(this.#graph, async () => {
+    this.store = storeOpenerOf(this.#graph, async () => {
       if (this.#isClosed) throw closed();
       if (this.#instance === undefined)
         throw new RelevoError(
@@ -72,7 +72,7 @@ export class StreamsApp {
   /** Returns an application's graph of steps. It is for the test driver, and not part of the public API. */
   static graphOf(app: StreamsApp): Graph {
     if (!(app instanceof StreamsApp))
-      throw invalid('the application', 'the result of streams(…)', app);
+      throw invalidArgument('the application', 'the result of streams(…)', app);
     return app.#graph;
   }
 
@@ -130,7 +130,7 @@ export class StreamsApp {
 
   /** The topology as a Mermaid flowchart. */
   describe(): string {
-    return mermaidOf(this.#graph.describe());
+    return mermaidFlowchartOf(this.#graph.describe());
   }
 
   /**
@@ -140,7 +140,7 @@ export class StreamsApp {
    */
   async run(relevo: Relevo): Promise<void> {
     if (this.#running !== undefined)
-      throw mistake('run was already called; build the application again for another run');
+      throw topologyError('run was already called; build the application again for another run');
     // Called only to throw if `relevo` is not a Relevo client, before any topic is created.
     memberFactoryOf(relevo);
     this.#running = this.#run(relevo).finally(() => {
@@ -152,7 +152,8 @@ export class StreamsApp {
 
   /** Resolves when this instance has its partitions, and has restored their state. Rejects if `run` ends before. */
   async ready(): Promise<void> {
-    if (this.#running === undefined) throw mistake('call run before ready, without awaiting it');
+    if (this.#running === undefined)
+      throw topologyError('call run before ready, without awaiting it');
     while (!this.#isClosed) {
       if (await this.#instance?.isReady()) return;
       await sleep(READY_POLL_MS);
@@ -170,7 +171,7 @@ export class StreamsApp {
 
   /** Adds the metrics `relevo_streams_…` to a registry of prom-client, until `run` ends. */
   registerMetrics(registry: MetricsRegistry): void {
-    this.#unregister.push(register(registry, this, { application: this.id }));
+    this.#unregister.push(registerStreamsMetrics(registry, this, { application: this.id }));
   }
 
   /**
@@ -195,7 +196,7 @@ export class StreamsApp {
     const { deployment, storage } = prepared;
     try {
       if (this.#isClosed) return;
-      this.#instance = new Instance(relevo, deployment, storage);
+      this.#instance = new StreamsInstance(relevo, deployment, storage);
       await this.#instance.run();
     } finally {
       await storage.close();
@@ -207,25 +208,25 @@ export class StreamsApp {
     relevo: Relevo,
   ): Promise<{ deployment: Deployment; storage: Storage } | undefined> {
     const { signal } = this.#closing;
-    const { clock } = portsOf(relevo);
+    const { clock } = clientPortsOf(relevo);
     let wait: Wait | undefined = {
       sinceMs: clock.monotonicMs(),
       why: 'the cluster has not described or created its topics',
     };
-    const end = reportActivity(relevo, `an instance of group "${this.id}"`, () =>
-      withWait({ state: 'starting', problems: [] }, wait, clock),
+    const end = registerActivity(relevo, `an instance of group "${this.id}"`, () =>
+      withClusterWait({ state: 'starting', problems: [] }, wait, clock),
     );
     try {
-      const deployment = await untilAvailable(relevo, { signal }, () =>
+      const deployment = await retryUntilAvailable(relevo, { signal }, () =>
         deploy(this.#graph, relevo),
       );
       wait = undefined;
       return deployment && { deployment, storage: await openStorage(deployment, relevo) };
     } catch (error) {
-      const failure = callError('the application failed', error);
+      const failure = toRelevoError('the application failed', error);
       // A restart can mend the local storage, but not what the cluster refuses.
       if (!signal.aborted && failure.code !== 'CLOSED')
-        end(wait ? reportRefusal(failure, this.id, relevo) : failure);
+        end(wait ? reportRefusedDeployment(failure, this.id, relevo) : failure);
       throw error;
     } finally {
       end();
@@ -247,8 +248,8 @@ async function openStorage({ plan, topics }: Deployment, relevo: Relevo): Promis
     const why = `LevelDB cannot be loaded (${messageOf(cause).split('\n', 1)[0]})`;
     const advice = "install the package classic-level beside the program, or set state: 'memory'";
     if (needsDisk) throw new RelevoError('STORAGE_ERROR', `${why}; ${advice}`, { cause });
-    portsOf(relevo).logger.warn('the state is kept in memory', { why, advice });
+    clientPortsOf(relevo).logger.warn('the state is kept in memory', { why, advice });
     return new MemoryStorage();
   }
-  return openDiskStorage(join(stateDir, id), changelogIds, portsOf(relevo));
+  return openDiskStorage(join(stateDir, id), changelogIds, clientPortsOf(relevo));
 }

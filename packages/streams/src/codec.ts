@@ -5,11 +5,11 @@
  */
 import { Buffer } from 'node:buffer';
 import type { Topic } from '@relevo/client';
-import { readingOf, readingsOf } from '@relevo/client/internal';
+import { parseOriginOf, appliedTransformsOf } from '@relevo/client/internal';
 import type { Readings } from '@relevo/client/internal';
 import type { SourceOptions, StateSerializer } from './api.ts';
-import { fieldOf } from './output-format.ts';
-import { Serialized, hasInstances, isThenable } from './values.ts';
+import { checkedSerializerOutput } from './output-format.ts';
+import { SerializedValue, hasClassInstances, isThenable } from './values.ts';
 
 export type Codec =
   /** A serializer from `storedAs`, which is used for every value. */
@@ -28,12 +28,12 @@ export class CodecError extends TypeError {}
 const sourceBytes = new WeakMap<object, Buffer>();
 
 /** Remembers the record bytes of a value that contains class instances, so that stores can save those bytes. */
-export function rememberBytes(value: unknown, bytes: Buffer): void {
-  if (hasInstances(value)) sourceBytes.set(value, bytes);
+export function rememberInstanceBytes(value: unknown, bytes: Buffer): void {
+  if (hasClassInstances(value)) sourceBytes.set(value, bytes);
 }
 
 /** Remembers the record bytes from which an object was deserialized, so that state stores can save those bytes. */
-export function keepBytes(value: unknown, bytes: Buffer): void {
+export function rememberSourceBytes(value: unknown, bytes: Buffer): void {
   if (typeof value === 'object' && value !== null) sourceBytes.set(value, bytes);
 }
 
@@ -43,32 +43,32 @@ export function copySourceBytes(original: object, copy: object): void {
   if (bytes !== undefined) sourceBytes.set(copy, bytes);
 }
 
-export function pack(codec: Codec, value: unknown): unknown {
+export function packForStore(codec: Codec, value: unknown): unknown {
   if (codec === undefined || value === null || value === undefined) return value;
   if (codec.kind === 'source') {
     const bytes = sourceBytes.get(value);
-    return bytes === undefined ? value : new Serialized(bytes.toString('base64'));
+    return bytes === undefined ? value : new SerializedValue(bytes.toString('base64'));
   }
-  const data = fieldOf(immediate(codec.serializer.serialize(value)));
+  const data = checkedSerializerOutput(immediate(codec.serializer.serialize(value)));
   if (data === null) throw new TypeError('the serializer of storedAs returned null for a value');
-  return new Serialized(Buffer.from(data).toString('base64'));
+  return new SerializedValue(Buffer.from(data).toString('base64'));
 }
 
-export function unpack(codec: Codec, stored: unknown): unknown {
-  if (!(stored instanceof Serialized)) return stored;
+export function unpackFromStore(codec: Codec, stored: unknown): unknown {
+  if (!(stored instanceof SerializedValue)) return stored;
   if (codec === undefined)
     throw new CodecError('a value was stored with a serializer; give that to storedAs again');
   const bytes = Buffer.from(stored.base64, 'base64');
   const value = immediate(codec.serializer.deserialize(bytes));
-  if (codec.kind === 'source') rememberBytes(value, bytes);
+  if (codec.kind === 'source') rememberInstanceBytes(value, bytes);
   return value;
 }
 
 type Carried = { readonly value: unknown; readonly read?: Readings | undefined };
 
 /** Returns the event's original JSON if the input topic's schema transformed it. Otherwise returns its value. */
-export function unconverted({ value, read }: Carried): unknown {
-  const reading = readingOf(value) ?? read?.value;
+export function untransformedJson({ value, read }: Carried): unknown {
+  const reading = parseOriginOf(value) ?? read?.value;
   return reading?.isConverted && Object.is(reading.output, value) ? reading.input : (value ?? null);
 }
 
@@ -76,16 +76,23 @@ export function unconverted({ value, read }: Carried): unknown {
 export function packEvent(codec: Codec, event: Carried): unknown {
   const { value } = event;
   const isScalar = codec?.kind === 'source' && typeof value !== 'object' && event.read?.value;
-  if (!isScalar || unconverted(event) === value) return pack(codec, value);
-  return new Serialized(Buffer.from(JSON.stringify(unconverted(event))).toString('base64'));
+  if (!isScalar || untransformedJson(event) === value) return packForStore(codec, value);
+  return new SerializedValue(
+    Buffer.from(JSON.stringify(untransformedJson(event))).toString('base64'),
+  );
 }
 
 /** For a value read back from storage, returns how it looked before and after its topic's schema transformed it. */
-export function readingsIn(codec: Codec, stored: unknown, value: unknown): Readings | undefined {
-  if (typeof value === 'object') return readingOf(value) && { value: readingOf(value) };
-  if (codec?.kind !== 'source' || !codec.topic || !(stored instanceof Serialized)) return undefined;
+export function storedTransformsOf(
+  codec: Codec,
+  stored: unknown,
+  value: unknown,
+): Readings | undefined {
+  if (typeof value === 'object') return parseOriginOf(value) && { value: parseOriginOf(value) };
+  if (codec?.kind !== 'source' || !codec.topic || !(stored instanceof SerializedValue))
+    return undefined;
   const record = { key: null, value: Buffer.from(stored.base64, 'base64'), headers: [] };
-  return readingsOf(codec.topic, record, { key: null, value });
+  return appliedTransformsOf(codec.topic, record, { key: null, value });
 }
 
 function immediate(result: unknown): unknown {

@@ -5,11 +5,11 @@
  * which it is, we run the user's functions again on an altered input, and see if the field changes.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { memberOf, readingOf } from '@relevo/client/internal';
-import type { Reading, Readings } from '@relevo/client/internal';
-import { remade } from './operators/operator.ts';
+import { memberOf, parseOriginOf } from '@relevo/client/internal';
+import type { ParseOrigin, Readings } from '@relevo/client/internal';
+import { withComputedValue } from './operators/operator.ts';
 import type { Event } from './operators/operator.ts';
-import { isPlain } from './values.ts';
+import { isPlainObject } from './values.ts';
 
 type Step = (value: unknown) => unknown;
 
@@ -20,14 +20,15 @@ interface Derivation extends Readings {
 }
 
 /** Returns a copy of the event whose value is `step(event.value)`. */
-export const mapped = (event: Event, step: Step): Event => derived(event, step, step(event.value));
+export const withMappedValue = (event: Event, step: Step): Event =>
+  withDerivedValue(event, step, step(event.value));
 
 /** Returns a copy of the event with the value `result`. `step` is the user's function that computed `result`. */
-export function derived(event: Event, step: Step, result: unknown): Event {
-  const next = remade(event, result);
+export function withDerivedValue(event: Event, step: Step, result: unknown): Event {
+  const next = withComputedValue(event, result);
   const read: Derivation | undefined = event.read;
   const reading = read?.value;
-  if (!read || !reading?.keepsType || readingOf(result)) return next;
+  if (!read || !reading?.keepsType || parseOriginOf(result)) return next;
   const isContinued = read.steps !== undefined && isDeepStrictEqual(event.value, read.result);
   // If a function that we did not record has changed the value, we cannot rerun the computation.
   if (!isContinued && !isDeepStrictEqual(event.value, reading.output)) return next;
@@ -39,7 +40,7 @@ export function derived(event: Event, step: Step, result: unknown): Event {
 }
 
 function staysTheSame(
-  { output, input }: Reading,
+  { output, input }: ParseOrigin,
   steps: readonly Step[],
   result: unknown,
   path: readonly (string | number)[],
@@ -86,6 +87,6 @@ function wrapped(output: unknown, input: unknown, wrap: Step): unknown {
   const at = (step: string | number): unknown =>
     wrapped(memberOf(output, step), memberOf(input, step), wrap);
   if (Array.isArray(output)) return output.map((_, index) => at(index));
-  if (!isPlain(output)) throw new TypeError('the fields of an instance cannot be wrapped');
+  if (!isPlainObject(output)) throw new TypeError('the fields of an instance cannot be wrapped');
   return Object.fromEntries(Object.keys(output).map((name) => [name, at(name)]));
 }

@@ -1,15 +1,15 @@
 /** Copies of values that a function of the user may change in place. */
 import { Buffer } from 'node:buffer';
 import { types } from 'node:util';
-import { copyReading } from '@relevo/client/internal';
+import { copyParseOrigin } from '@relevo/client/internal';
 import { copySourceBytes } from './codec.ts';
-import { isAvroRecord, isPlain } from './values.ts';
+import { isAvroRecord, isPlainObject } from './values.ts';
 
 /** Maps each object of a value to its copy. */
 type Copies = Map<unknown, object>;
 
 /** Remembers a value as it is now, for a step that uses it later or more than once. */
-export class KeptValue {
+export class PreservedValue {
   readonly #original: unknown;
   readonly #copies: Copies | undefined;
   readonly #copy: unknown;
@@ -17,7 +17,7 @@ export class KeptValue {
   constructor(value: unknown) {
     this.#original = value;
     this.#copies = typeof value === 'object' ? new Map() : undefined;
-    this.#copy = copyOf(value, this.#copies);
+    this.#copy = deepCopy(value, this.#copies);
   }
 
   /** Returns the value as it was: the original if that is unchanged, so that it keeps its identity, or else a copy. */
@@ -31,12 +31,12 @@ export class KeptValue {
 
   /** Returns a copy of the value as it was, for when code that still runs may change the original. */
   copy(): unknown {
-    return copyOf(this.#copy);
+    return deepCopy(this.#copy);
   }
 }
 
 /** Deep-copies plain objects, arrays, Maps, Sets, Dates and bytes. Other instances stay shared, to keep their methods. */
-export function copyOf(value: unknown, copies?: Copies): unknown {
+export function deepCopy(value: unknown, copies?: Copies): unknown {
   if (typeof value !== 'object' || value === null) return value;
   copies ??= new Map();
   const known = copies.get(value);
@@ -44,25 +44,26 @@ export function copyOf(value: unknown, copies?: Copies): unknown {
   const copy = shallowCopyOf(value);
   if (copy === undefined) return value;
   copies.set(value, copy);
-  copyReading(value, copy);
+  copyParseOrigin(value, copy);
   copySourceBytes(value, copy);
   if (Array.isArray(copy))
     for (let index = 0; index < copy.length; index++) {
-      if (typeof copy[index] === 'object') copy[index] = copyOf(copy[index], copies);
+      if (typeof copy[index] === 'object') copy[index] = deepCopy(copy[index], copies);
     }
-  else if (copy instanceof Map) for (const [key, item] of copy) copy.set(key, copyOf(item, copies));
+  else if (copy instanceof Map)
+    for (const [key, item] of copy) copy.set(key, deepCopy(item, copies));
   else if (copy instanceof Set)
-    for (const item of value as Set<unknown>) copy.add(copyOf(item, copies));
+    for (const item of value as Set<unknown>) copy.add(deepCopy(item, copies));
   else if (!ArrayBuffer.isView(copy))
     for (const name of Object.keys(copy)) {
       const item: unknown = Reflect.get(copy, name);
-      if (typeof item === 'object') Reflect.set(copy, name, copyOf(item, copies));
+      if (typeof item === 'object') Reflect.set(copy, name, deepCopy(item, copies));
     }
   return copy;
 }
 
 /** Copies bytes that are not written at once, because the user's code may fill its buffer again. Other data is returned as it is. */
-export const ownBytes = <Data>(data: Data): Data | Buffer =>
+export const copyIfBytes = <Data>(data: Data): Data | Buffer =>
   typeof data === 'object' && types.isUint8Array(data) ? Buffer.from(data) : data;
 
 /** Copies the top level of a value. The copy of a Set is empty, because its items cannot be replaced in order. */
@@ -70,7 +71,8 @@ function shallowCopyOf(value: object): object | undefined {
   if (Array.isArray(value)) return value.slice();
   const prototype: object | null = Object.getPrototypeOf(value);
   if (prototype === Object.prototype) return { ...value };
-  if (isPlain(value) || isAvroRecord(value)) return Object.setPrototypeOf({ ...value }, prototype);
+  if (isPlainObject(value) || isAvroRecord(value))
+    return Object.setPrototypeOf({ ...value }, prototype);
   if (Buffer.isBuffer(value)) return Buffer.from(value);
   if (types.isTypedArray(value)) return value.slice();
   if (types.isMap(value) && value.constructor === Map) return new Map(value);

@@ -2,10 +2,10 @@
 import type { Buffer } from 'node:buffer';
 import type { Readings } from '@relevo/client/internal';
 import type { RecordInfo, SourceOptions } from './api.ts';
-import { rememberBytes } from './codec.ts';
+import { rememberInstanceBytes } from './codec.ts';
 import { losesDigits } from './large-integers.ts';
 import type { TaskContext } from './operators/operator.ts';
-import { jsonTextOf, textOf } from './record-text.ts';
+import { jsonTextOf, decodeUtf8 } from './record-text.ts';
 import type { TopicPartition } from '@relevo/client';
 import { isThenable, keyText } from './values.ts';
 
@@ -19,7 +19,7 @@ export interface RecordBytes {
   readonly headers: RecordInfo['headers'];
 }
 
-export interface Fields {
+export interface DeserializedFields {
   readonly key: string | null;
   readonly value: unknown;
   readonly read?: Readings | undefined;
@@ -29,8 +29,8 @@ export function deserialize(
   record: RecordBytes,
   { key: keys, value: values }: Serializers,
   warn: Warn,
-): Fields | Promise<Fields> {
-  const key = record.key && (keys ? keys.deserialize(record.key) : textOf(record.key, 'key'));
+): DeserializedFields | Promise<DeserializedFields> {
+  const key = record.key && (keys ? keys.deserialize(record.key) : decodeUtf8(record.key, 'key'));
   return keys && isThenable(key)
     ? Promise.resolve(key).then((awaited) =>
         withValue(keyText(awaited), record.value, values, warn),
@@ -44,7 +44,7 @@ export class PartitionDeserializer {
   readonly #task: TaskContext;
   readonly #warn: Warn;
   /** The outcomes of async deserializer calls, by record offset. An entry is undefined while its call is running. */
-  readonly #calls = new Map<number, (() => Fields) | undefined>();
+  readonly #calls = new Map<number, (() => DeserializedFields) | undefined>();
 
   constructor(serializers: Serializers, task: TaskContext, warn: Warn) {
     this.#serializers = serializers;
@@ -53,7 +53,7 @@ export class PartitionDeserializer {
   }
 
   /** Deserializes a record, or throws. After `pending` (an async serializer), call it again when the task is woken. */
-  fieldsOf(record: RecordBytes & TopicPartition): Fields | 'pending' {
+  deserializeFields(record: RecordBytes & TopicPartition): DeserializedFields | 'pending' {
     const { offset } = record;
     if (this.#calls.size > 0 && this.#calls.has(offset)) {
       const outcome = this.#calls.get(offset);
@@ -67,7 +67,10 @@ export class PartitionDeserializer {
     return 'pending';
   }
 
-  async #await(origin: RecordBytes & TopicPartition, call: Promise<Fields>): Promise<void> {
+  async #await(
+    origin: RecordBytes & TopicPartition,
+    call: Promise<DeserializedFields>,
+  ): Promise<void> {
     const { offset } = origin;
     const running = { call: 'deserialize', origin } as const;
     this.#task.calls.add(running);
@@ -91,12 +94,12 @@ function withValue(
   bytes: Buffer | null,
   values: Serializers['value'],
   warn: Warn,
-): Fields | Promise<Fields> {
+): DeserializedFields | Promise<DeserializedFields> {
   if (bytes === null || values === undefined) return { key, value: bytes && jsonIn(bytes, warn) };
   const value = values.deserialize(bytes) ?? null;
   if (isThenable(value))
     return Promise.resolve(value).then((awaited) => ({ key, value: awaited ?? null }));
-  rememberBytes(value, bytes);
+  rememberInstanceBytes(value, bytes);
   return { key, value };
 }
 

@@ -1,5 +1,5 @@
 import { parseDuration } from '@relevo/base/quantities';
-import { invalid } from '@relevo/client/internal';
+import { invalidArgument } from '@relevo/client/internal';
 
 /** A number of ms, or a text such as `'500ms'`, `'10s'`, `'5m'`, `'1h'` or `'7d'`. */
 export type Duration = number | `${number}${'ms' | 's' | 'm' | 'h' | 'd'}`;
@@ -13,7 +13,7 @@ const UNITS = [
 ] as const;
 
 /** Converts a duration to milliseconds. Throws INVALID_ARGUMENT if it is malformed or out of range. */
-export function msOf(
+export function durationToMs(
   name: string,
   duration: Duration,
   minMs = 0,
@@ -21,7 +21,7 @@ export function msOf(
 ): number {
   const ms = typeof duration === 'string' ? parseDuration(duration) : duration;
   if (ms !== undefined && Number.isInteger(ms) && ms >= minMs && ms <= maxMs) return ms;
-  throw invalid(
+  throw invalidArgument(
     name,
     `a duration such as '10s' or '5m', from ${durationText(minMs)} to ${durationText(maxMs)}`,
     duration,

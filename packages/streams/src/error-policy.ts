@@ -1,18 +1,18 @@
 /** What happens to a record that has failed. */
 import { messageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client';
-import { invalid, withProblem } from '@relevo/client/internal';
+import { invalidArgument, withHealthProblem } from '@relevo/client/internal';
 import { CodecError } from './codec.ts';
-import { synchronous } from './operators/operator.ts';
+import { requireSynchronous } from './operators/operator.ts';
 import { isErrorPolicy } from './options.ts';
 import type { ErrorPolicy, FailedRecord, Settings } from './options.ts';
 
 const ERROR_LENGTH_MAX = 2_000;
 
-export class Failure {
+export class RecordFailure {
   readonly error: string;
   /** The error's message, with the step and the record that failed. */
-  readonly why: string;
+  readonly description: string;
   readonly #record: FailedRecord;
   readonly #cause: unknown;
 
@@ -23,21 +23,21 @@ export class Failure {
         ? `the key ${JSON.stringify(key?.slice(0, 100) ?? null)}`
         : `offset ${offset} of ${topic}-${partition}`;
     this.error = messageOf(cause).slice(0, ERROR_LENGTH_MAX);
-    this.why = `the step "${step}" failed for ${what}: ${this.error}`;
+    this.description = `the step "${step}" failed for ${what}: ${this.error}`;
     this.#record = record;
     this.#cause = cause;
   }
 
   /** Applies the `onError` option. Returns 'skip', a dead-letter topic, or the error that stops the application. */
-  decide({ onError, deadLetterTopics }: Settings): Exclude<ErrorPolicy, 'stop'> | RelevoError {
+  applyPolicy({ onError, deadLetterTopics }: Settings): Exclude<ErrorPolicy, 'stop'> | RelevoError {
     if (this.#cause instanceof CodecError) return this.fatal('onError does not apply to this');
     if (onError === 'stop')
       return this.fatal("mend that, or set onError to 'skip' or { deadLetterTopic }");
     if (typeof onError !== 'function') return onError;
     try {
-      const policy = synchronous(onError(this.#cause, this.#record));
+      const policy = requireSynchronous(onError(this.#cause, this.#record));
       if (!isErrorPolicy(policy))
-        throw invalid('its result', "'stop', 'skip' or { deadLetterTopic }", policy);
+        throw invalidArgument('its result', "'stop', 'skip' or { deadLetterTopic }", policy);
       if (policy === 'stop') return this.fatal("onError returned 'stop'");
       if (policy === 'skip' || deadLetterTopics.includes(policy.deadLetterTopic)) return policy;
       return this.fatal(`add "${policy.deadLetterTopic}" to the option deadLetterTopics`);
@@ -52,7 +52,7 @@ export class Failure {
     const code = isSerialization ? 'SERIALIZATION_FAILED' : 'HANDLER_FAILED';
     const { step: call, topic, partition, offset } = this.#record;
     const isRead = topic !== undefined && partition !== undefined && offset !== undefined;
-    const error = new RelevoError(code, `${this.why}; ${advice}`, { cause });
-    return withProblem(error, { call, ...(isRead && { topic, partition, offset }) });
+    const error = new RelevoError(code, `${this.description}; ${advice}`, { cause });
+    return withHealthProblem(error, { call, ...(isRead && { topic, partition, offset }) });
   }
 }

@@ -2,7 +2,7 @@
 import type { Buffer } from 'node:buffer';
 import { randomUUID } from 'node:crypto';
 import { jsonTextOf } from './record-text.ts';
-import { outputOf } from './output-format.ts';
+import { serializeOutput } from './output-format.ts';
 
 const LARGE_DIGITS_MIN = 16;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
@@ -17,7 +17,7 @@ export function bigintJson<Value>(): {
 } {
   return {
     serialize(value) {
-      const data = value === null ? null : outputOf(value, MARK);
+      const data = value === null ? null : serializeOutput(value, MARK);
       return typeof data === 'string' ? data.replace(MARKED, '$1') : data;
     },
     deserialize: (bytes) => bytes && (parseWithBigints(jsonTextOf(bytes)) as Value),

@@ -1,5 +1,5 @@
 import { metricFamily } from '@relevo/client/internal';
-import type { Register } from '@relevo/client/internal';
+import type { RegisterMetrics } from '@relevo/client/internal';
 import type { PartitionTime } from '@relevo/domain/stream-times';
 
 /** Counts of this instance's work since it started. Processed records are counted once they are committed. */
@@ -84,43 +84,45 @@ export function addCounters(sum: Counters, more: Counters): void {
   for (const [field] of COUNTERS) sum[field] += more[field];
 }
 
-export const register: Register<StreamsMetrics> = metricFamily<StreamsMetrics>([
-  ...COUNTERS.map(([field, name, help]) => ({
-    name,
-    type: 'counter' as const,
-    help,
-    read: (metrics: StreamsMetrics) => [{ value: metrics[field] }],
-  })),
-  {
-    name: 'relevo_streams_restore_remaining_records',
-    type: 'gauge',
-    help: 'Offsets of changelogs that are still to be read',
-    read: ({ restoreRemaining }) => [{ value: restoreRemaining }],
-  },
-  {
-    name: 'relevo_streams_lag_records',
-    type: 'gauge',
-    help: 'Offsets of input and repartition topics whose results are not committed',
-    read: ({ lag }) => lag.map(({ records, ...labels }) => ({ value: records, labels })),
-  },
-  {
-    name: 'relevo_streams_time_seconds',
-    type: 'gauge',
-    help: 'The event time of a partition that feeds a window or timer; 0 until it has one',
-    read: ({ times }) =>
-      times.map(({ topic, partition, timeMs }) => ({
-        value: (timeMs ?? 0) / 1_000,
-        labels: { topic, partition },
-      })),
-  },
-  {
-    name: 'relevo_streams_time_still_seconds',
-    type: 'gauge',
-    help: 'For how long the event time of a partition has not moved',
-    read: ({ times }) =>
-      times.map(({ topic, partition, stillMs }) => ({
-        value: stillMs / 1_000,
-        labels: { topic, partition },
-      })),
-  },
-]);
+export const registerStreamsMetrics: RegisterMetrics<StreamsMetrics> = metricFamily<StreamsMetrics>(
+  [
+    ...COUNTERS.map(([field, name, help]) => ({
+      name,
+      type: 'counter' as const,
+      help,
+      read: (metrics: StreamsMetrics) => [{ value: metrics[field] }],
+    })),
+    {
+      name: 'relevo_streams_restore_remaining_records',
+      type: 'gauge',
+      help: 'Offsets of changelogs that are still to be read',
+      read: ({ restoreRemaining }) => [{ value: restoreRemaining }],
+    },
+    {
+      name: 'relevo_streams_lag_records',
+      type: 'gauge',
+      help: 'Offsets of input and repartition topics whose results are not committed',
+      read: ({ lag }) => lag.map(({ records, ...labels }) => ({ value: records, labels })),
+    },
+    {
+      name: 'relevo_streams_time_seconds',
+      type: 'gauge',
+      help: 'The event time of a partition that feeds a window or timer; 0 until it has one',
+      read: ({ times }) =>
+        times.map(({ topic, partition, timeMs }) => ({
+          value: (timeMs ?? 0) / 1_000,
+          labels: { topic, partition },
+        })),
+    },
+    {
+      name: 'relevo_streams_time_still_seconds',
+      type: 'gauge',
+      help: 'For how long the event time of a partition has not moved',
+      read: ({ times }) =>
+        times.map(({ topic, partition, stillMs }) => ({
+          value: stillMs / 1_000,
+          labels: { topic, partition },
+        })),
+    },
+  ],
+);

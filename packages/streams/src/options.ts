@@ -1,7 +1,13 @@
-import { checkNames, invalid, list, oneOf, text } from '@relevo/client/internal';
-import type { NamesOf } from '@relevo/client/internal';
+import {
+  checkOptionNames,
+  invalidArgument,
+  checkedArray,
+  checkedChoice,
+  checkedString,
+} from '@relevo/client/internal';
+import type { OptionNames } from '@relevo/client/internal';
 import type { RecordInfo } from './api.ts';
-import { msOf } from './durations.ts';
+import { durationToMs } from './durations.ts';
 import type { Duration } from './durations.ts';
 
 export type ErrorPolicy = 'stop' | 'skip' | { readonly deadLetterTopic: string };
@@ -82,7 +88,7 @@ export interface Settings extends Required<
   readonly timeJumpMaxMs: number;
 }
 
-const NAMES: NamesOf<StreamsOptions> = {
+const NAMES: OptionNames<StreamsOptions> = {
   id: true,
   onError: true,
   onExpired: true,
@@ -103,43 +109,43 @@ const NAMES: NamesOf<StreamsOptions> = {
 export const isErrorPolicy = (policy: ErrorPolicy): boolean =>
   policy === 'stop' || policy === 'skip' || typeof policy?.deadLetterTopic === 'string';
 
-export function settingsOf(options: StreamsOptions): Settings {
-  checkNames('stream application', options, NAMES);
+export function streamsSettings(options: StreamsOptions): Settings {
+  checkOptionNames('stream application', options, NAMES);
   const { id, onError = 'stop', idle = '10s', address = '' } = options;
   // Dots are forbidden: internal topics are named `ID.NAME`, so the ids `a` and `a.b` could clash.
-  if (!/^[\w-]{1,100}$/.test(text('id', id)))
-    throw invalid('id', 'up to 100 letters, digits, _ and -', id);
+  if (!/^[\w-]{1,100}$/.test(checkedString('id', id)))
+    throw invalidArgument('id', 'up to 100 letters, digits, _ and -', id);
   if (typeof address !== 'string' || !/^[\w.:/[\]%-]{0,100}$/.test(address))
-    throw invalid(
+    throw invalidArgument(
       'address',
       'a URL or host:port of up to 100 characters, without a login',
       address,
     );
   if (typeof onError !== 'function' && !isErrorPolicy(onError))
-    throw invalid('onError', "'stop', 'skip', { deadLetterTopic } or a function", onError);
+    throw invalidArgument('onError', "'stop', 'skip', { deadLetterTopic } or a function", onError);
   return {
     id,
     onError,
-    deadLetterTopics: list('deadLetterTopics', options.deadLetterTopics ?? [])
-      .map((topic) => text('a dead-letter topic', topic))
+    deadLetterTopics: checkedArray('deadLetterTopics', options.deadLetterTopics ?? [])
+      .map((topic) => checkedString('a dead-letter topic', topic))
       .concat(typeof onError === 'object' ? onError.deadLetterTopic : []),
     address,
     acceptFork: options.acceptFork ?? '',
-    onExpired: oneOf('onExpired', options.onExpired ?? 'stop', ['stop', 'skip']),
-    state: oneOf('state', options.state ?? 'disk', ['disk', 'memory']),
+    onExpired: checkedChoice('onExpired', options.onExpired ?? 'stop', ['stop', 'skip']),
+    state: checkedChoice('state', options.state ?? 'disk', ['disk', 'memory']),
     needsDisk: options.state === 'disk',
-    stateDir: text('stateDir', options.stateDir ?? 'relevo-state'),
-    commitIntervalMs: msOf('commitInterval', options.commitInterval ?? 100, 1, 3_600_000),
-    transactionTimeoutMs: msOf(
+    stateDir: checkedString('stateDir', options.stateDir ?? 'relevo-state'),
+    commitIntervalMs: durationToMs('commitInterval', options.commitInterval ?? 100, 1, 3_600_000),
+    transactionTimeoutMs: durationToMs(
       'transactionTimeout',
       options.transactionTimeout ?? '10s',
       100,
       900_000,
     ),
-    idleMs: idle === false ? Infinity : msOf('idle', idle, 100),
-    lateness: oneOf('lateness', options.lateness ?? 'lenient', ['lenient', 'plain']),
-    timeJumpMaxMs: msOf('timeJumpMax', options.timeJumpMax ?? '1h', 1_000),
-    retired: list('retired', options.retired ?? []),
-    retiredTopics: list('retiredTopics', options.retiredTopics ?? []),
+    idleMs: idle === false ? Infinity : durationToMs('idle', idle, 100),
+    lateness: checkedChoice('lateness', options.lateness ?? 'lenient', ['lenient', 'plain']),
+    timeJumpMaxMs: durationToMs('timeJumpMax', options.timeJumpMax ?? '1h', 1_000),
+    retired: checkedArray('retired', options.retired ?? []),
+    retiredTopics: checkedArray('retiredTopics', options.retiredTopics ?? []),
   };
 }

@@ -5,12 +5,12 @@
 import { Buffer } from 'node:buffer';
 import { inspect, types } from 'node:util';
 import { RelevoError } from '@relevo/client';
-import { invalid } from '@relevo/client/internal';
-import { isAvroRecord, isJson, isPlain, isThenable } from './values.ts';
+import { invalidArgument } from '@relevo/client/internal';
+import { isAvroRecord, isJsonSafe, isPlainObject, isThenable } from './values.ts';
 
 /** Throws if JSON would lose a part of the value. A bigint becomes a string that begins with `bigintPrefix`. */
-export function outputOf(value: unknown, bigintPrefix: string = ''): string | Uint8Array {
-  if (isJson(value)) return JSON.stringify(value);
+export function serializeOutput(value: unknown, bigintPrefix: string = ''): string | Uint8Array {
+  if (isJsonSafe(value)) return JSON.stringify(value);
   // Bytes are copied, because user code could change them before the commit.
   return (
     bytesOf(value)?.slice() ??
@@ -24,16 +24,16 @@ export function outputOf(value: unknown, bigintPrefix: string = ''): string | Ui
 /** Serializes a dead letter's value. A value that JSON cannot hold is written as readable text instead. */
 export function deadLetterValue(value: unknown): string | Uint8Array {
   try {
-    return outputOf(value);
+    return serializeOutput(value);
   } catch {
     const whole = { depth: null, maxArrayLength: null, maxStringLength: null };
     return JSON.stringify(inspect(value, { ...whole, compact: true, breakLength: Infinity }));
   }
 }
 
-export function fieldOf(data: unknown): string | Uint8Array | null {
+export function checkedSerializerOutput(data: unknown): string | Uint8Array | null {
   if (typeof data === 'string' || data === null || types.isUint8Array(data)) return data;
-  throw invalid('what a serializer returns', 'a string, bytes or null', data);
+  throw invalidArgument('what a serializer returns', 'a string, bytes or null', data);
 }
 
 function bytesOf(value: unknown): Uint8Array | undefined {
@@ -52,13 +52,13 @@ function replace(this: Record<string, unknown>, name: string, value: unknown): u
     (typeof value === 'number' && !Number.isFinite(value)) ||
     (value === null && types.isDate(this[name])) ||
     // A function in a class instance is a method, so omitting it loses no data.
-    (typeof value === 'function' && (isPlain(this) || Array.isArray(this)));
+    (typeof value === 'function' && (isPlainObject(this) || Array.isArray(this)));
   if (isLost) throw notJson(name, this[name]);
   return value;
 }
 
 function replaceObject(name: string, value: object): unknown {
-  if (Array.isArray(value) || isPlain(value) || isAvroRecord(value)) return value;
+  if (Array.isArray(value) || isPlainObject(value) || isAvroRecord(value)) return value;
   const bytes = bytesOf(value);
   if (bytes !== undefined) return Buffer.from(bytes).toJSON();
   if (types.isSet(value) || types.isTypedArray(value)) return [...value];

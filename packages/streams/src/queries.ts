@@ -1,25 +1,25 @@
 /** Implements `app.store`, which lets the user query the committed contents of a state store. */
 import { RelevoError } from '@relevo/client';
-import { keyedPartition, unknownName } from '@relevo/client/internal';
+import { partitionForKey, unknownOptionError } from '@relevo/client/internal';
 import type { KeyLocation, KeyValueStore, Queryable } from './api.ts';
 import { tableLayout } from './operators/tables.ts';
 import type { GlobalStore } from './state/global-store.ts';
 import type { LocalStore } from './state/local-store.ts';
 import { RowQueries, WindowQueries } from './store-queries.ts';
 import type { StorePartitions } from './store-queries.ts';
-import { mistake } from './topology/graph.ts';
+import { topologyError } from './topology/graph.ts';
 import type { Graph, Step } from './topology/graph.ts';
-import type { Plan, Stage } from './topology/plan.ts';
+import type { TopologyPlan, SubTopology } from './topology/plan.ts';
 
 export interface StoreHost {
-  readonly plan: Plan;
+  readonly plan: TopologyPlan;
   wallMs(): number;
   /** Returns the sub-topology's partitions that are assigned to this instance, including those still restoring. */
-  partitionsOf(stage: Stage): readonly number[];
+  partitionsOf(stage: SubTopology): readonly number[];
   /** Returns a partition's local store, or undefined if another instance has it or it is not restored yet. */
-  currentStore(stage: Stage, changelog: string, partition: number): LocalStore | undefined;
+  currentStore(stage: SubTopology, changelog: string, partition: number): LocalStore | undefined;
   globalStore(name: string): GlobalStore;
-  locate(stage: Stage, partition: number): Promise<KeyLocation>;
+  locate(stage: SubTopology, partition: number): Promise<KeyLocation>;
 }
 
 /** Opens a state store for reading. Pass the store's name, or the table or aggregation that owns the store. */
@@ -29,12 +29,12 @@ export interface OpenStore {
 }
 
 /** Creates the `app.store` function, which opens a state store for queries. */
-export const storesOf =
+export const storeOpenerOf =
   (graph: Graph, host: () => Promise<StoreHost>): OpenStore =>
   (wanted: Queryable<unknown> | string) => {
     const name = typeof wanted === 'string' ? wanted : wanted?.storeName;
     if (name === undefined)
-      throw mistake(
+      throw topologyError(
         'this step has no store; query the table or aggregation that it is computed from, or store it with toStream().toTable(name)',
       );
     const table = graph.globalTables.find((each) => each.name === name);
@@ -44,7 +44,7 @@ export const storesOf =
       );
     const step = graph.steps.find(({ store }) => store === name);
     if (step?.layout === undefined) {
-      throw unknownName(
+      throw unknownOptionError(
         'there is no store that can be queried as',
         name,
         graph.steps
@@ -60,12 +60,12 @@ export const storesOf =
   };
 
 function partitionsOf(host: StoreHost, step: Step, name: string): StorePartitions {
-  const stage = host.plan.stageOf(step);
+  const stage = host.plan.subTopologyOf(step);
   const changelog = host.plan.graph.internalTopic(name, 'changelog');
   return {
     wallMs: host.wallMs(),
     local: () => host.partitionsOf(stage),
-    partitionOf: (key) => keyedPartition(key, stage.partitions),
+    partitionOf: (key) => partitionForKey(key, stage.partitions),
     locate: (partition) => host.locate(stage, partition),
     store(partition) {
       const store = host.currentStore(stage, changelog, partition);

@@ -3,12 +3,12 @@ import { isUtf8 } from 'node:buffer';
 import type { Buffer } from 'node:buffer';
 
 export function jsonTextOf(bytes: Buffer): string {
-  const text = textOf(bytes, 'value');
+  const text = decodeUtf8(bytes, 'value');
   return text[0] === '\ufeff' ? text.slice(1) : text;
 }
 
 /** Decodes UTF-8. Throws for invalid bytes, because different bytes must not become the same text. */
-export function textOf(bytes: Buffer, option: string): string {
+export function decodeUtf8(bytes: Buffer, option: string): string {
   const text = bytes.toString();
   if (!text.includes('\ufffd') || isUtf8(bytes)) return text;
   throw new TypeError(

@@ -1,5 +1,5 @@
 /** Queries state stores by key or by range. A range scan is not atomic: it may see commits made while it runs. */
-import { checkNames, invalid } from '@relevo/client/internal';
+import { checkOptionNames, invalidArgument } from '@relevo/client/internal';
 import type {
   KeyBounds,
   KeyLocation,
@@ -8,11 +8,11 @@ import type {
   WindowStore,
   Windowed,
 } from './api.ts';
-import { unpack } from './codec.ts';
+import { unpackFromStore } from './codec.ts';
 import type { Period, RowLayout, WindowLayout } from './operators/operator.ts';
 import type { KeyRange, ReadableStore } from './state/local-store.ts';
-import { mistake } from './topology/graph.ts';
-import { TIME_MAX_MS, checkedTime, decode, keyText } from './values.ts';
+import { topologyError } from './topology/graph.ts';
+import { TIME_MAX_MS, checkedTimestamp, decodeStoredValue, keyText } from './values.ts';
 
 export interface StorePartitions {
   readonly wallMs: number;
@@ -25,7 +25,7 @@ export interface StorePartitions {
 
 type Entry<Value = unknown> = readonly [key: string, value: Value];
 
-class Queries<Layout> {
+class StoreQueries<Layout> {
   protected readonly layout: Layout;
   protected readonly open: () => Promise<StorePartitions>;
 
@@ -40,12 +40,12 @@ class Queries<Layout> {
   }
 }
 
-export class RowQueries extends Queries<RowLayout> implements KeyValueStore<unknown> {
+export class RowQueries extends StoreQueries<RowLayout> implements KeyValueStore<unknown> {
   async get(given: string): Promise<unknown> {
     const partitions = await this.open();
     const key = checkedKey(given);
     const store = partitions.store(partitions.partitionOf(key));
-    return unpack(this.layout.codec, read(store, this.layout.prefix + key));
+    return unpackFromStore(this.layout.codec, read(store, this.layout.prefix + key));
   }
 
   async *entries(): AsyncGenerator<Entry> {
@@ -54,9 +54,10 @@ export class RowQueries extends Queries<RowLayout> implements KeyValueStore<unkn
   }
 
   async *range(bounds: KeyBounds = {}): AsyncGenerator<Entry> {
-    checkNames('range of keys', bounds, { from: true, to: true, prefix: true });
+    checkOptionNames('range of keys', bounds, { from: true, to: true, prefix: true });
     for (const [name, key = ''] of Object.entries(bounds))
-      if (typeof key !== 'string') throw invalid(name, 'a string, as keys compare as text', key);
+      if (typeof key !== 'string')
+        throw invalidArgument(name, 'a string, as keys compare as text', key);
     const partitions = await this.open();
     yield* merged(partitions.local().map((partition) => this.#rows(partitions, partition, bounds)));
   }
@@ -73,17 +74,17 @@ export class RowQueries extends Queries<RowLayout> implements KeyValueStore<unkn
     if (before !== undefined && before <= after) return;
     // Read the lower bound separately, because a scan excludes it.
     const first = read(partitions.store(partition), after);
-    if (first !== undefined) yield [after.slice(base.length), unpack(codec, first)];
+    if (first !== undefined) yield [after.slice(base.length), unpackFromStore(codec, first)];
     const range = before === undefined ? { after } : { after, before };
     for await (const [entry, value] of scan(partitions, partition, range))
-      yield [entry.slice(base.length), unpack(codec, value)];
+      yield [entry.slice(base.length), unpackFromStore(codec, value)];
   }
 }
 
-export class WindowQueries extends Queries<WindowLayout> implements WindowStore<unknown> {
+export class WindowQueries extends StoreQueries<WindowLayout> implements WindowStore<unknown> {
   async get(key: string, time?: number | Date): Promise<Windowed<unknown>[]> {
     const partitions = await this.open();
-    const timeMs = checkedTime('the time', time ?? partitions.wallMs);
+    const timeMs = checkedTimestamp('the time', time ?? partitions.wallMs);
     const { gapMs } = this.layout;
     const period = { fromMs: Math.max(0, timeMs - gapMs), toMs: timeMs + gapMs + 1 };
     return this.#find(partitions, checkedKey(key), period);
@@ -139,7 +140,7 @@ export class WindowQueries extends Queries<WindowLayout> implements WindowStore<
   }
 
   #unpacked(window: Windowed<unknown>): Windowed<unknown> {
-    return { ...window, value: unpack(this.layout.codec, window.value) };
+    return { ...window, value: unpackFromStore(this.layout.codec, window.value) };
   }
 }
 
@@ -186,21 +187,21 @@ function afterPrefix(prefix: string): string | undefined {
 }
 
 function periodOf(times: TimeBounds): Period {
-  checkNames('range of times', times, { from: true, to: true });
+  checkOptionNames('range of times', times, { from: true, to: true });
   const { from = 0, to = Infinity } = times;
   return {
-    fromMs: checkedTime('from', from),
-    toMs: to === Infinity ? TIME_MAX_MS + 1 : checkedTime('to', to),
+    fromMs: checkedTimestamp('from', from),
+    toMs: to === Infinity ? TIME_MAX_MS + 1 : checkedTimestamp('to', to),
   };
 }
 
 function checkedKey(key: unknown): string {
   const text = keyText(key);
-  if (text === null) throw mistake('a query needs a key');
+  if (text === null) throw topologyError('a query needs a key');
   return text;
 }
 
 function read(store: ReadableStore, key: string): unknown {
   const text = store.get(key);
-  return text === undefined ? undefined : decode(text);
+  return text === undefined ? undefined : decodeStoredValue(text);
 }

@@ -7,19 +7,19 @@ import type { Topic } from '@relevo/client';
 import {
   encodeRecord,
   isTopic,
-  noteReading,
+  noteParseOrigin,
   partDecoder,
-  readingsOf,
+  appliedTransformsOf,
 } from '@relevo/client/internal';
-import type { Readings, Registry } from '@relevo/client/internal';
+import type { Readings, SchemaRegistryClient } from '@relevo/client/internal';
 import type { Codec } from './codec.ts';
-import { CodecError, keepBytes, rememberBytes } from './codec.ts';
-import type { Fields, RecordBytes } from './deserialization.ts';
-import { outputOf } from './output-format.ts';
-import { textOf } from './record-text.ts';
-import { decode, encode, keyText } from './values.ts';
+import { CodecError, rememberSourceBytes, rememberInstanceBytes } from './codec.ts';
+import type { DeserializedFields, RecordBytes } from './deserialization.ts';
+import { serializeOutput } from './output-format.ts';
+import { decodeUtf8 } from './record-text.ts';
+import { decodeStoredValue, encodeStoredValue, keyText } from './values.ts';
 
-export const nameOf = (topic: string | Topic): string => (isTopic(topic) ? topic.name : topic);
+export const topicNameOf = (topic: string | Topic): string => (isTopic(topic) ? topic.name : topic);
 
 /** Whether the topic's keys are plain strings. Only then does hashing a key's text give its partition. */
 export const hasTextKeys = ({ key }: Topic): boolean => key.serializer === serializers.string;
@@ -28,33 +28,34 @@ export const hasTextKeys = ({ key }: Topic): boolean => key.serializer === seria
 export function decodeFields(
   topic: Topic,
   record: RecordBytes,
-  registry: Registry | undefined,
-): Fields {
+  registry: SchemaRegistryClient | undefined,
+): DeserializedFields {
   const key =
     record.key &&
     (hasTextKeys(topic)
-      ? textOf(record.key, 'key')
+      ? decodeUtf8(record.key, 'key')
       : partDecoder(topic.key, record, registry, topic.name)());
   const value = record.value && (partDecoder(topic.value, record, registry, topic.name)() ?? null);
-  if (topic.value.serializer && record.value) rememberBytes(value, record.value);
-  if (topic.value.schema?.schemaType === 'JSON' && record.value) keepBytes(value, record.value);
+  if (topic.value.serializer && record.value) rememberInstanceBytes(value, record.value);
+  if (topic.value.schema?.schemaType === 'JSON' && record.value)
+    rememberSourceBytes(value, record.value);
   return {
     key: textOfKey(key),
     value,
-    read: readingsOf(topic, record, { key, value }),
+    read: appliedTransformsOf(topic, record, { key, value }),
   };
 }
 
 const textOfKey = (key: unknown): string | null =>
-  keyText(typeof key === 'object' && key !== null ? outputOf(key) : key);
+  keyText(typeof key === 'object' && key !== null ? serializeOutput(key) : key);
 
 /**
  * Prevents a key from being transformed twice, by the input topic's schema and again by the output
  * topic's. After a store or a repartition topic, the original key is no longer known, so this
  * computes it by reversing the transform. Throws if that is impossible.
  */
-export function withKeyReading(
-  event: Fields,
+export function withKeyTransformNoted(
+  event: DeserializedFields,
   key: unknown,
   { name, key: { schema } }: Topic,
   sources: readonly (Topic | undefined)[],
@@ -68,7 +69,7 @@ export function withKeyReading(
   )
     return read;
   try {
-    return { ...read, key: noteReading(key, schema?.inputOf?.(key, { kind: 'output' })) };
+    return { ...read, key: noteParseOrigin(key, schema?.inputOf?.(key, { kind: 'output' })) };
   } catch (cause) {
     const field = conversion.path && `${conversion.path} in `;
     const message = `${field}the key for topic "${name}" would be converted a second time; use a codec such as z.codec() in place of its transform, or undo the transform in the option key of to`;
@@ -107,11 +108,11 @@ export function topicCodec({ name, value: { schema, serializer } }: Topic): Code
     .slice(0, 8);
   const deserialize = (bytes: Buffer): unknown => {
     const text = String(bytes);
-    const value = decode(text.slice(version.length));
+    const value = decodeStoredValue(text.slice(version.length));
     return text.startsWith(version) ? value : read(() => write(value));
   };
   return {
     kind: 'storedAs',
-    serializer: { serialize: (value) => version + encode(value), deserialize },
+    serializer: { serialize: (value) => version + encodeStoredValue(value), deserialize },
   };
 }

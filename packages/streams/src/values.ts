@@ -10,7 +10,7 @@
 import { Buffer } from 'node:buffer';
 import { types } from 'node:util';
 import { messageOf } from '@relevo/base/errors';
-import { invalid, noteReading, readingOf } from '@relevo/client/internal';
+import { invalidArgument, noteParseOrigin, parseOriginOf } from '@relevo/client/internal';
 import { stringify, unflatten } from 'devalue';
 
 export const VALUE_BYTES_MAX: number = 8 * 1024 * 1024;
@@ -23,7 +23,7 @@ const STORABLE_TAG =
   / (Date|RegExp|URL|URLSearchParams|ArrayBuffer|Number|String|Boolean|BigInt|Temporal\.\w+)]/;
 
 /** Wraps the bytes that a user's serializer has produced for a value. */
-export class Serialized {
+export class SerializedValue {
   readonly base64: string;
 
   constructor(base64: string) {
@@ -37,29 +37,30 @@ const REDUCERS = {
   // Copy the bytes, because devalue would store the whole buffer that the array is a view of.
   Uint8Array: (value: unknown): ArrayBufferLike | false =>
     types.isUint8Array(value) && value.slice().buffer,
-  Serialized: (value: unknown): string[] | false => value instanceof Serialized && [value.base64],
+  Serialized: (value: unknown): string[] | false =>
+    value instanceof SerializedValue && [value.base64],
   Avro: (value: unknown): object | false => isAvroRecord(value) && Object.assign({}, value),
 };
 const REVIVERS = {
   Buffer: ([text]: [string]): Buffer => Buffer.from(text, 'base64'),
-  Serialized: ([text]: [string]): Serialized => new Serialized(text),
+  Serialized: ([text]: [string]): SerializedValue => new SerializedValue(text),
   Avro: (fields: object): object => fields,
 };
 
-export function encode(value: unknown): string {
+export function encodeStoredValue(value: unknown): string {
   if (value === null || Number.isFinite(value)) return `${value as number | null}`;
-  const text = isJson(value, 0) ? JSON.stringify(value) : `!${richText(value)}`;
+  const text = isJsonSafe(value, 0) ? JSON.stringify(value) : `!${richText(value)}`;
   if (text.length * 3 > VALUE_BYTES_MAX && Buffer.byteLength(text) > VALUE_BYTES_MAX) {
     throw new RangeError('a value is larger than 8 MiB; keep less for each key');
   }
   return text;
 }
 
-export const decode = (text: string): unknown =>
+export const decodeStoredValue = (text: string): unknown =>
   text === 'null' ? null : text[0] === '!' ? richValue(text.slice(1)) : JSON.parse(text);
 
 /** Whether the value is a plain object, including one from another realm, as in Jest. */
-export function isPlain(value: object): boolean {
+export function isPlainObject(value: object): boolean {
   const prototype: unknown = Object.getPrototypeOf(value);
   return prototype === null || Object.getPrototypeOf(prototype) === null;
 }
@@ -70,13 +71,13 @@ export const isAvroRecord = (value: unknown): boolean =>
   typeof Reflect.get(Object(value?.constructor), 'type')?.fromBuffer === 'function';
 
 /** Whether the value contains an instance of a custom class, which state stores cannot serialize by themselves. */
-export function hasInstances(value: unknown): value is object {
-  if (isJson(value)) return false;
+export function hasClassInstances(value: unknown): value is object {
+  if (isJsonSafe(value)) return false;
   const parts = new Set([value]);
   for (const part of parts) {
     if (typeof part !== 'object' || part === null || ArrayBuffer.isView(part)) continue;
     if (types.isMap(part) || types.isSet(part)) for (const item of part) parts.add(item);
-    else if (Array.isArray(part) || isPlain(part))
+    else if (Array.isArray(part) || isPlainObject(part))
       for (const item of Object.values(part)) parts.add(item);
     else if (!STORABLE_TAG.test(Object.prototype.toString.call(part))) return true;
   }
@@ -99,27 +100,27 @@ export function keyText(key: unknown): string | null {
     return String(key);
   // Half a surrogate pair has no UTF-8 bytes, so it would come back from a topic as another key.
   if (typeof key === 'string' && key.length <= KEY_LENGTH_MAX) return key.toWellFormed();
-  throw invalid('a key', 'a number, or a string of up to a million characters', key);
+  throw invalidArgument('a key', 'a number, or a string of up to a million characters', key);
 }
 
-export function checkedTime(name: string, time: unknown): number {
+export function checkedTimestamp(name: string, time: unknown): number {
   const ms = typeof time === 'number' ? time : types.isDate(time) ? time.getTime() : NaN;
   if (ms >= 0 && ms <= TIME_MAX_MS) return Math.floor(ms);
-  throw invalid(name, 'a Date or a number of ms, since 1970', time);
+  throw invalidArgument(name, 'a Date or a number of ms, since 1970', time);
 }
 
 function richValue(text: string): unknown {
   const entries: unknown[] = JSON.parse(text);
   if (text[0] !== ' ') return unflatten(entries, REVIVERS);
   const [value, ...readings] = unflatten(entries.with(0, entries.at(-1)), REVIVERS);
-  for (const [output, input] of readings) noteReading(output, input);
+  for (const [output, input] of readings) noteParseOrigin(output, input);
   return value;
 }
 
 function richText(value: unknown): string {
   const readings: [output: unknown, input: unknown][] = [];
   const collect = (part: unknown): void => {
-    const reading = readingOf(part);
+    const reading = parseOriginOf(part);
     if (reading?.keepsType) readings.push([part, reading.input]);
   };
   try {
@@ -136,19 +137,19 @@ function richText(value: unknown): string {
 }
 
 /** Whether JSON can hold the value without loss. A property that is undefined counts as missing. */
-export function isJson(value: unknown, depth = 0): boolean {
+export function isJsonSafe(value: unknown, depth = 0): boolean {
   if (typeof value === 'number') return Number.isFinite(value);
   if (typeof value !== 'object') return typeof value === 'string' || typeof value === 'boolean';
   if (value === null) return true;
-  if (depth > JSON_DEPTH_MAX || readingOf(value)?.keepsType) return false;
+  if (depth > JSON_DEPTH_MAX || parseOriginOf(value)?.keepsType) return false;
   if (Array.isArray(value)) {
-    for (const item of value) if (!isJson(item, depth + 1)) return false;
+    for (const item of value) if (!isJsonSafe(item, depth + 1)) return false;
     return true;
   }
   if (Object.getPrototypeOf(value) !== Object.prototype) return false;
   for (const name in value) {
     const item = (value as Record<string, unknown>)[name];
-    if (item !== undefined && !isJson(item, depth + 1)) return false;
+    if (item !== undefined && !isJsonSafe(item, depth + 1)) return false;
   }
   return true;
 }

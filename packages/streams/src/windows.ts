@@ -1,6 +1,6 @@
 /** Defines windows for aggregations and joins. The functions throw INVALID_ARGUMENT for invalid arguments. */
-import { checkNames, oneOf, text } from '@relevo/client/internal';
-import { durationText, msOf } from './durations.ts';
+import { checkOptionNames, checkedChoice, checkedString } from '@relevo/client/internal';
+import { durationText, durationToMs } from './durations.ts';
 import type { Duration } from './durations.ts';
 
 export interface LatenessOptions {
@@ -49,7 +49,7 @@ const WINDOWS_PER_RECORD_MAX = 10_000;
 
 /** Defines fixed-size windows without gaps or overlaps. They start at multiples of `size` since 1970 UTC. */
 export function tumbling(size: Duration, options: WindowOptions = {}): TimeWindows {
-  const sizeMs = msOf('the size of a window', size, 1);
+  const sizeMs = durationToMs('the size of a window', size, 1);
   return {
     kind: 'time',
     label: `tumbling ${durationText(sizeMs)}`,
@@ -64,9 +64,14 @@ export function hopping(
   size: Duration,
   options: WindowOptions & { readonly every: Duration },
 ): TimeWindows {
-  const sizeMs = msOf('the size of a window', size, 1);
+  const sizeMs = durationToMs('the size of a window', size, 1);
   const common = checked(options, ['every']);
-  const everyMs = msOf('every', options.every, Math.ceil(sizeMs / WINDOWS_PER_RECORD_MAX), sizeMs);
+  const everyMs = durationToMs(
+    'every',
+    options.every,
+    Math.ceil(sizeMs / WINDOWS_PER_RECORD_MAX),
+    sizeMs,
+  );
   return {
     kind: 'time',
     label: `hopping ${durationText(sizeMs)} every ${durationText(everyMs)}`,
@@ -78,7 +83,7 @@ export function hopping(
 
 /** A session has the records of a key that are at most `gap` apart. */
 export function session(gap: Duration, options: WindowOptions = {}): SessionWindows {
-  const gapMs = msOf('the gap of sessions', gap, 1);
+  const gapMs = durationToMs('the gap of sessions', gap, 1);
   return { kind: 'session', label: `session ${durationText(gapMs)}`, gapMs, ...checked(options) };
 }
 
@@ -87,11 +92,11 @@ export function within(
   reach: Duration | { readonly before: Duration; readonly after: Duration },
   options: LatenessOptions = {},
 ): JoinWindow {
-  checkNames('join window', options, { grace: true, late: true });
+  checkOptionNames('join window', options, { grace: true, late: true });
   const { before, after } =
     typeof reach === 'object' ? { ...reach } : { before: reach, after: reach };
-  const beforeMs = msOf('before', before);
-  const afterMs = msOf('after', after);
+  const beforeMs = durationToMs('before', before);
+  const afterMs = durationToMs('after', after);
   return {
     kind: 'join',
     label: `${durationText(beforeMs)} before to ${durationText(afterMs)} after`,
@@ -105,12 +110,17 @@ function checked(
   options: WindowOptions,
   more: readonly string[] = [],
 ): Pick<TimeWindows, 'graceMs' | 'lateTopic' | 'isFinal' | 'retentionMs'> {
-  checkNames('window', options, { grace: true, late: true, emit: true, retention: true }, more);
+  checkOptionNames(
+    'window',
+    options,
+    { grace: true, late: true, emit: true, retention: true },
+    more,
+  );
   const { grace = 0, late, emit = 'final' } = options;
   return {
-    graceMs: msOf('grace', grace),
-    retentionMs: msOf('retention', options.retention ?? 0),
-    lateTopic: late === undefined ? undefined : text('late', late),
-    isFinal: oneOf('emit', emit, ['final', 'running']) === 'final',
+    graceMs: durationToMs('grace', grace),
+    retentionMs: durationToMs('retention', options.retention ?? 0),
+    lateTopic: late === undefined ? undefined : checkedString('late', late),
+    isFinal: checkedChoice('emit', emit, ['final', 'running']) === 'final',
   };
 }

@@ -1,10 +1,14 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { result } from '../src/operators/operator.ts';
+import { resultEvent } from '../src/operators/operator.ts';
 import { MemoryStorage } from '../src/state/memory-storage.ts';
 import { Store } from '../src/state/store.ts';
-import { decodeMessage, decodeValue, encodeEvent } from '../src/task/repartition-format.ts';
-import { decode, encode } from '../src/values.ts';
+import {
+  decodeRepartitionMessage,
+  decodeValue,
+  encodeEvent,
+} from '../src/task/repartition-format.ts';
+import { decodeStoredValue, encodeStoredValue } from '../src/values.ts';
 
 const newStore = (): Store =>
   new Store(new MemoryStorage().open('log', 0), { grow() {}, stop() {} });
@@ -24,9 +28,9 @@ test('a store gives what its changelog would give', () => {
   fc.assert(
     fc.property(fc.oneof(fc.jsonValue(), odd), (item) => {
       const store = newStore();
-      const text = encode([item]);
+      const text = encodeStoredValue([item]);
       store.set('key', [item]);
-      expect(store.get('key')).toEqual(decode(text));
+      expect(store.get('key')).toEqual(decodeStoredValue(text));
       expect(store.seal()).toEqual([{ key: 'key', value: text }]);
     }),
   );
@@ -52,10 +56,10 @@ test('an event keeps its times and its value in a repartition topic', () => {
       const text = encodeEvent(
         7,
         watermarkMs,
-        result('key', value, timestamp, watermarkMs + 3),
+        resultEvent('key', value, timestamp, watermarkMs + 3),
         isAhead,
       );
-      const message = decodeMessage(text);
+      const message = decodeRepartitionMessage(text);
       expect(message).toMatchObject({
         writer: 7,
         watermarkMs,
@@ -71,6 +75,6 @@ test('an event keeps its times and its value in a repartition topic', () => {
 test.each(['', '{"a":1}', '1,2', '1,,3,', '-1,2,1,', '1,2,3,4,5'])(
   'a repartition topic refuses %j',
   (text) => {
-    expect(decodeMessage(text)).toBeUndefined();
+    expect(decodeRepartitionMessage(text)).toBeUndefined();
   },
 );

@@ -1,8 +1,8 @@
 /** Wrong records in tables, changed topologies, and very small tests. */
 import { streams, tumbling, within } from '@relevo/streams';
 import { expect, test } from 'vitest';
-import { conflicts } from '../src/topology/compatibility.ts';
-import { Plan } from '../src/topology/plan.ts';
+import { topologyConflicts } from '../src/topology/compatibility.ts';
+import { TopologyPlan } from '../src/topology/plan.ts';
 import { drive, values } from './drive.ts';
 
 test('a row from the future does not hold back the rows behind it', async () => {
@@ -63,9 +63,9 @@ test.each([
   const [stored, next] = [before, after].map((build) => {
     const app = streams({ id: 'app' });
     build(app);
-    return new Plan(app.constructor.graphOf(app), () => 1).describe();
+    return new TopologyPlan(app.constructor.graphOf(app), () => 1).describe();
   });
-  expect(conflicts(stored, next, [])).toEqual(
+  expect(topologyConflicts(stored, next, [])).toEqual(
     expected.map((text) => expect.stringContaining(text)),
   );
 });

@@ -1,6 +1,6 @@
 /** Serializers, and values that JSON cannot hold. */
-import { decode, encode } from '#compiled/values';
-import { noteReading, readingOf } from '@relevo/client/internal';
+import { decodeStoredValue, encodeStoredValue } from '#compiled/values';
+import { noteParseOrigin, parseOriginOf } from '@relevo/client/internal';
 import { parse } from 'devalue';
 import { setImmediate } from 'node:timers/promises';
 import { serializers } from '@relevo/client';
@@ -206,12 +206,12 @@ test.each([
 test('a converted value is stored with its input, and an older instance can still read it', () => {
   const order = { amount: 19.99, at: new Date(5) };
   const input = { amount: 1999, at: 5 };
-  noteReading(order, input);
-  expect(readingOf(decode(encode(order)))?.input).toEqual(input);
+  noteParseOrigin(order, input);
+  expect(parseOriginOf(decodeStoredValue(encodeStoredValue(order)))?.input).toEqual(input);
   for (const value of [order, [order, order], { all: new Map([['k', order]]) }]) {
-    const text = encode(value);
+    const text = encodeStoredValue(value);
     // Release cb5b4500 gives the text after the `!` to devalue.
-    expect([parse(text.slice(1)), decode(text)]).toEqual([value, value]);
-    expect(encode(decode(text))).toBe(text);
+    expect([parse(text.slice(1)), decodeStoredValue(text)]).toEqual([value, value]);
+    expect(encodeStoredValue(decodeStoredValue(text))).toBe(text);
   }
 });

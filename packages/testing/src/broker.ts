@@ -1,21 +1,21 @@
 /** A broker of the test cluster: the production node, with I/O that can be cut off to simulate a kill. */
 import { messageOf } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
-import { httpListenerName, securityOf } from '@relevo/node/config/listener-security';
+import { httpListenerName, listenerSecurityOf } from '@relevo/node/config/listener-security';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { serveHttp } from '@relevo/server/machine-setup';
 import { createNode } from '@relevo/server/node';
 import type { BrokerParts, Node } from '@relevo/server/node-types';
-import { Life } from './life.ts';
-import { mortalPorts } from './mortal-ports.ts';
-import type { MortalPorts } from './mortal-ports.ts';
+import { BrokerLifetime } from './life.ts';
+import { killablePorts } from './mortal-ports.ts';
+import type { KillablePorts } from './mortal-ports.ts';
 
 /** How often a starting broker is asked whether it is ready. */
 const POLL_MS = 3;
 /** A broker whose graceful shutdown takes longer than this is killed. */
 const SHUTDOWN_MS_MAX = 10_000;
 
-export interface BrokerOptions {
+export interface TestBrokerOptions {
   readonly config: NodeConfig;
   readonly flush: boolean;
   readonly logger: Logger;
@@ -28,15 +28,15 @@ type ClusterImage = ReturnType<BrokerParts['image']>;
 
 /** One run of a broker, from its start until it is killed or shut down. */
 interface Run {
-  readonly life: Life;
-  readonly ports: MortalPorts;
+  readonly life: BrokerLifetime;
+  readonly ports: KillablePorts;
   readonly node: Node;
   image: () => ClusterImage | undefined;
 }
 
-export class Broker {
+export class TestBroker {
   readonly id: number;
-  readonly #options: BrokerOptions;
+  readonly #options: TestBrokerOptions;
   #run: Run | undefined;
   /** Why the broker is not running. */
   #ended = 'it has not been started';
@@ -44,14 +44,14 @@ export class Broker {
   #ending: Promise<void> = Promise.resolve();
   #isRetired = false;
 
-  constructor(options: BrokerOptions) {
+  constructor(options: TestBrokerOptions) {
     this.id = options.config['node.id'];
     this.#options = options;
   }
 
   get httpUrl(): string {
     const { config } = this.#options;
-    const { hasTls } = securityOf(config, httpListenerName(config));
+    const { hasTls } = listenerSecurityOf(config, httpListenerName(config));
     return `${hasTls ? 'https' : 'http'}://${config['listener.http']}`;
   }
 
@@ -69,7 +69,7 @@ export class Broker {
   }
 
   /** Why the broker is not running or not ready, or undefined if it is ready. */
-  get unready(): string | undefined {
+  get notReadyReason(): string | undefined {
     return this.#run === undefined ? this.#ended : this.#run.node.unready();
   }
 
@@ -86,14 +86,14 @@ export class Broker {
     const run = this.#newRun();
     this.#run = run;
     const started = this.#start(run);
-    const ended = new Promise<void>((resolve) => run.life.atEnd(resolve));
+    const ended = new Promise<void>((resolve) => run.life.onEnd(resolve));
     try {
       await Promise.race([started, ended]);
     } catch (error) {
       await this.#end(run, messageOf(error));
       throw new Error(`broker ${this.id} cannot start: ${messageOf(error)}`, { cause: error });
     }
-    this.#checkRuns(run);
+    this.#checkRunning(run);
   }
 
   /**
@@ -105,8 +105,8 @@ export class Broker {
     const run = this.#run;
     const endMs = performance.now() + startTimeoutMs;
     for (;;) {
-      this.#checkRuns(run);
-      const { unready } = this;
+      this.#checkRunning(run);
+      const { notReadyReason: unready } = this;
       if (unready === undefined || !isPossible()) return;
       if (performance.now() > endMs) {
         throw new Error(
@@ -132,7 +132,7 @@ export class Broker {
     });
     let timer: NodeJS.Timeout | undefined;
     const over = new Promise<void>((resolve) => {
-      run.life.atEnd(resolve);
+      run.life.onEnd(resolve);
       timer = setTimeout(resolve, SHUTDOWN_MS_MAX);
     });
     await Promise.race([stopped, over]);
@@ -151,7 +151,7 @@ export class Broker {
     if (!life.alive) return;
     const serving = serveHttp(this.#options.config, ports, node);
     // Register the cleanup first, because the broker may be killed while the port opens.
-    life.atEnd(() =>
+    life.onEnd(() =>
       serving?.then(
         (http) => http.close(),
         () => undefined,
@@ -162,9 +162,9 @@ export class Broker {
 
   #newRun(): Run {
     const { config, flush, logger } = this.#options;
-    const life = new Life();
+    const life = new BrokerLifetime();
     const isReady = (): boolean => run.node.unready() === undefined;
-    const ports = mortalPorts(life, { config, flush, logger, isReady });
+    const ports = killablePorts(life, { config, flush, logger, isReady });
     const run: Run = {
       life,
       ports,
@@ -201,7 +201,7 @@ export class Broker {
     return ending;
   }
 
-  #checkRuns(run: Run | undefined): void {
+  #checkRunning(run: Run | undefined): void {
     if (run !== undefined && this.#run === run) return;
     throw new Error(`broker ${this.id} ended while it started: ${this.#ended}`);
   }

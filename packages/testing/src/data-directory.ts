@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
 import { dataEntries } from '@relevo/runtime/data-entries';
-import { isWhole } from './options.ts';
+import { isIntegerInRange } from './options.ts';
 import { removeAfterExit } from './remove-after-exit.ts';
 
 export interface DataDirectory {
@@ -182,4 +182,4 @@ function readDescription(file: string): Description {
 }
 
 const arePorts = (value: unknown): value is readonly number[] =>
-  Array.isArray(value) && value.every((port) => isWhole(port, 1, 65_535));
+  Array.isArray(value) && value.every((port) => isIntegerInRange(port, 1, 65_535));

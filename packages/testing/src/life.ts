@@ -2,7 +2,7 @@
  * One run of a broker, from its start to its death. Several brokers share this process, so a killed
  * one must be silenced here: none of its callbacks runs any more, and none of its promises settles.
  */
-export class Life {
+export class BrokerLifetime {
   #alive = true;
   readonly #running = new Set<Promise<unknown>>();
   readonly #ends: (() => Promise<void> | void)[] = [];
@@ -13,12 +13,12 @@ export class Life {
   }
 
   /** Releases something when the broker dies. */
-  atEnd(release: () => Promise<void> | void): void {
+  onEnd(release: () => Promise<void> | void): void {
     this.#ends.push(release);
   }
 
   /** Settles like `work`, but never once the broker has been killed. */
-  outcome<Value>(work: Promise<Value>): Promise<Value> {
+  unlessKilled<Value>(work: Promise<Value>): Promise<Value> {
     return new Promise((resolve, reject) => {
       work.then(
         (value) => (this.#alive ? resolve(value) : undefined),
@@ -28,11 +28,11 @@ export class Life {
   }
 
   /** Wraps I/O that cannot be cancelled. A killed broker never gets the result, but the cleanup waits for it. */
-  outcomeOfSystem<Value>(work: Promise<Value>): Promise<Value> {
+  trackUncancellable<Value>(work: Promise<Value>): Promise<Value> {
     this.#running.add(work);
     const over = (): unknown => this.#running.delete(work);
     work.then(over, over);
-    return this.outcome(work);
+    return this.unlessKilled(work);
   }
 
   /** Resolves when everything is released and the work that had begun is over. */
@@ -53,4 +53,4 @@ export class Life {
 }
 
 /** A promise that never settles, as the result of a call to a killed broker. */
-export const never = <Value>(): Promise<Value> => new Promise(() => undefined);
+export const neverSettles = <Value>(): Promise<Value> => new Promise(() => undefined);

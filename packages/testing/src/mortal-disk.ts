@@ -5,9 +5,9 @@
 import { assert } from '@relevo/base/assert';
 import type { DirectoryEntry, Disk, DiskFile } from '@relevo/base/ports';
 import { systemDisk } from '@relevo/runtime/windows-disk';
-import type { Life } from './life.ts';
+import type { BrokerLifetime } from './life.ts';
 
-export interface MortalDiskOptions {
+export interface KillableDiskOptions {
   /** Whether data is written through to the disk (fsync) before it counts as durable. */
   readonly flush: boolean;
 }
@@ -16,25 +16,27 @@ interface Lock {
   release(): void;
 }
 
-export class MortalDisk implements Disk {
+export class KillableDisk implements Disk {
   readonly #disk = systemDisk();
-  readonly #life: Life;
+  readonly #lifetime: BrokerLifetime;
   readonly #flush: boolean;
-  readonly #files = new Set<MortalFile>();
+  readonly #files = new Set<KillableFile>();
   readonly #locks = new Set<Lock>();
 
-  constructor(life: Life, { flush }: MortalDiskOptions) {
-    this.#life = life;
+  constructor(life: BrokerLifetime, { flush }: KillableDiskOptions) {
+    this.#lifetime = life;
     this.#flush = flush;
-    life.atEnd(() => {
+    life.onEnd(() => {
       for (const file of [...this.#files]) file.close();
       for (const lock of this.#locks) lock.release();
     });
   }
 
   open(path: string, mode: 'create' | 'existing' | 'readOnly'): DiskFile {
-    const opened = this.#living().open(path, mode);
-    const file = new MortalFile(opened, this.#life, this.#flush, () => this.#files.delete(file));
+    const opened = this.#diskIfAlive().open(path, mode);
+    const file = new KillableFile(opened, this.#lifetime, this.#flush, () =>
+      this.#files.delete(file),
+    );
     this.#files.add(file);
     return file;
   }
@@ -48,27 +50,27 @@ export class MortalDisk implements Disk {
   }
 
   makeDirectory(path: string): void {
-    this.#living().makeDirectory(path);
+    this.#diskIfAlive().makeDirectory(path);
   }
 
   makeFiles(directory: string, files: ReadonlyMap<string, Uint8Array>): Promise<void> {
-    return this.#life.outcomeOfSystem(this.#living().makeFiles(directory, files));
+    return this.#lifetime.trackUncancellable(this.#diskIfAlive().makeFiles(directory, files));
   }
 
   rename(from: string, to: string): void {
-    this.#living().rename(from, to);
+    this.#diskIfAlive().rename(from, to);
   }
 
   remove(path: string): void {
-    this.#living().remove(path);
+    this.#diskIfAlive().remove(path);
   }
 
   removeTree(path: string): void {
-    this.#living().removeTree(path);
+    this.#diskIfAlive().removeTree(path);
   }
 
   async syncDirectory(directory: string): Promise<void> {
-    if (this.#flush) await this.#life.outcomeOfSystem(this.#disk.syncDirectory(directory));
+    if (this.#flush) await this.#lifetime.trackUncancellable(this.#disk.syncDirectory(directory));
   }
 
   syncDirectoryNow(directory: string): void {
@@ -84,28 +86,28 @@ export class MortalDisk implements Disk {
   }
 
   lock(directory: string): Lock {
-    const lock = this.#living().lock(directory);
+    const lock = this.#diskIfAlive().lock(directory);
     this.#locks.add(lock);
     return lock;
   }
 
-  #living(): Disk {
-    assert(this.#life.alive, 'a dead broker changes no files');
+  #diskIfAlive(): Disk {
+    assert(this.#lifetime.alive, 'a dead broker changes no files');
     return this.#disk;
   }
 }
 
-class MortalFile implements DiskFile {
+class KillableFile implements DiskFile {
   readonly path: string;
   readonly #file: DiskFile;
-  readonly #life: Life;
+  readonly #lifetime: BrokerLifetime;
   readonly #flush: boolean;
   readonly #closed: () => void;
 
-  constructor(file: DiskFile, life: Life, flush: boolean, closed: () => void) {
+  constructor(file: DiskFile, life: BrokerLifetime, flush: boolean, closed: () => void) {
     this.path = file.path;
     this.#file = file;
-    this.#life = life;
+    this.#lifetime = life;
     this.#flush = flush;
     this.#closed = closed;
   }
@@ -131,11 +133,11 @@ class MortalFile implements DiskFile {
   }
 
   read(position: number, length: number, into?: Uint8Array): Promise<Uint8Array> {
-    return this.#life.outcomeOfSystem(this.#file.read(position, length, into));
+    return this.#lifetime.trackUncancellable(this.#file.read(position, length, into));
   }
 
   async datasync(): Promise<void> {
-    if (this.#flush) await this.#life.outcomeOfSystem(this.#file.datasync());
+    if (this.#flush) await this.#lifetime.trackUncancellable(this.#file.datasync());
   }
 
   datasyncNow(): void {

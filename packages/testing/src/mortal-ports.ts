@@ -20,36 +20,36 @@ import { registryGet } from '@relevo/runtime/registry-get';
 import { sourceLogins } from '@relevo/runtime/source-logins';
 import { createThreadBudget } from '@relevo/runtime/thread-budget';
 import { networkOptions, openStore, readSecrets } from '@relevo/server/machine-setup';
-import type { Life } from './life.ts';
-import { MortalDisk } from './mortal-disk.ts';
-import type { MortalDiskOptions } from './mortal-disk.ts';
-import { MortalSockets } from './mortal-sockets.ts';
-import { MortalTransport } from './mortal-transport.ts';
+import type { BrokerLifetime } from './life.ts';
+import { KillableDisk } from './mortal-disk.ts';
+import type { KillableDiskOptions } from './mortal-disk.ts';
+import { KillableSockets } from './mortal-sockets.ts';
+import { KillableTransport } from './mortal-transport.ts';
 
-export interface MortalPortsOptions extends MortalDiskOptions {
+export interface KillablePortsOptions extends KillableDiskOptions {
   readonly config: NodeConfig;
   readonly logger: Logger;
   readonly isReady: () => boolean;
 }
 
-export type MortalPorts = NodeDeps &
+export type KillablePorts = NodeDeps &
   Pick<Network, 'listenPorts'> & { readonly metrics: PromMetrics };
 
-export function mortalPorts(
-  life: Life,
-  { config, flush, logger, isReady }: MortalPortsOptions,
-): MortalPorts {
-  const threadBudget = createThreadBudget(new MortalTimers(life));
+export function killablePorts(
+  life: BrokerLifetime,
+  { config, flush, logger, isReady }: KillablePortsOptions,
+): KillablePorts {
+  const threadBudget = createThreadBudget(new KillableTimers(life));
   const { transport, sockets, listenPorts, tokens, certificates, tlsRefusal, closeTls } =
     createNetwork(networkOptions(config), { logger, threadBudget, describe: { isReady } });
-  life.atEnd(closeTls);
+  life.onEnd(closeTls);
   return {
     clock: new SystemClock(),
-    timers: new MortalTimers(life),
+    timers: new KillableTimers(life),
     random: new CryptoRandom(),
-    disk: new MortalDisk(life, { flush }),
-    transport: new MortalTransport(life, transport),
-    sockets: new MortalSockets(life, sockets),
+    disk: new KillableDisk(life, { flush }),
+    transport: new KillableTransport(life, transport),
+    sockets: new KillableSockets(life, sockets),
     listenPorts,
     logger,
     metrics: new PromMetrics(),
@@ -58,57 +58,57 @@ export function mortalPorts(
     crc32c,
     hmacSha256,
     codecs: {
-      compress: (type, bytes) => life.outcome(codecs.compress(type, bytes)),
-      decompress: (...args) => life.outcome(codecs.decompress(...args)),
+      compress: (type, bytes) => life.unlessKilled(codecs.compress(type, bytes)),
+      decompress: (...args) => life.unlessKilled(codecs.decompress(...args)),
     },
     cryptography: {
       ...cryptography,
-      pbkdf2: (...args) => life.outcome(cryptography.pbkdf2(...args)),
+      pbkdf2: (...args) => life.unlessKilled(cryptography.pbkdf2(...args)),
     },
     tokens: tokens && {
-      verify: (token) => life.outcome(tokens.verify(token)),
-      prepare: () => life.outcome(tokens.prepare()),
+      verify: (token) => life.unlessKilled(tokens.verify(token)),
+      prepare: () => life.unlessKilled(tokens.prepare()),
     },
     certificates,
     tlsRefusal,
     objectStore: mortalStore(life, config),
-    registryGet: (request) => life.outcome(registryGet(request)),
+    registryGet: (request) => life.unlessKilled(registryGet(request)),
     sourceLogins: {
-      postForm: (...args) => life.outcome(sourceLogins.postForm(...args)),
-      signForMsk: (request) => life.outcome(sourceLogins.signForMsk(request)),
+      postForm: (...args) => life.unlessKilled(sourceLogins.postForm(...args)),
+      signForMsk: (request) => life.unlessKilled(sourceLogins.signForMsk(request)),
     },
     ...readSecrets(config, (reason) => logger.warn(reason)),
   };
 }
 
-function mortalStore(life: Life, config: NodeConfig): ObjectStore | undefined {
+function mortalStore(life: BrokerLifetime, config: NodeConfig): ObjectStore | undefined {
   if (config['archive.store'] === '') return undefined;
   const calls = new AbortController();
   setMaxListeners(0, calls.signal);
-  life.atEnd(() => calls.abort());
+  life.onEnd(() => calls.abort());
   const store = openStore(config, calls.signal);
   return (
     store && {
       location: store.location,
-      put: (key, parts) => life.outcome(store.put(key, parts)),
-      get: (key, range) => life.outcome(store.get(key, range)),
-      delete: (key) => life.outcome(store.delete(key)),
+      put: (key, parts) => life.unlessKilled(store.put(key, parts)),
+      get: (key, range) => life.unlessKilled(store.get(key, range)),
+      delete: (key) => life.unlessKilled(store.delete(key)),
       list(folder) {
         const pages = store.list(folder)[Symbol.asyncIterator]();
-        return { [Symbol.asyncIterator]: () => ({ next: () => life.outcome(pages.next()) }) };
+        return { [Symbol.asyncIterator]: () => ({ next: () => life.unlessKilled(pages.next()) }) };
       },
     }
   );
 }
 
-class MortalTimers implements Timers {
+class KillableTimers implements Timers {
   readonly #timers = new NodeTimers();
-  readonly #life: Life;
+  readonly #lifetime: BrokerLifetime;
   readonly #pending = new Set<TimerHandle>();
 
-  constructor(life: Life) {
-    this.#life = life;
-    life.atEnd(() => {
+  constructor(life: BrokerLifetime) {
+    this.#lifetime = life;
+    life.onEnd(() => {
       for (const timer of this.#pending) timer.cancel();
     });
   }
@@ -116,7 +116,7 @@ class MortalTimers implements Timers {
   after(delayMs: number, run: () => void): TimerHandle {
     const timer = this.#timers.after(delayMs, () => {
       this.#pending.delete(timer);
-      if (this.#life.alive) run();
+      if (this.#lifetime.alive) run();
     });
     this.#pending.add(timer);
     return {
@@ -129,7 +129,7 @@ class MortalTimers implements Timers {
 
   soon(run: () => void): void {
     this.#timers.soon(() => {
-      if (this.#life.alive) run();
+      if (this.#lifetime.alive) run();
     });
   }
 }

@@ -9,17 +9,17 @@ import type {
   Sockets,
   WebSocketOptions,
 } from '@relevo/base/ports';
-import type { Life } from './life.ts';
+import type { BrokerLifetime } from './life.ts';
 
-export class MortalSockets implements Sockets {
+export class KillableSockets implements Sockets {
   readonly #sockets: Sockets;
-  readonly #life: Life;
+  readonly #lifetime: BrokerLifetime;
   readonly #open = new Set<Socket>();
 
-  constructor(life: Life, sockets: Sockets) {
-    this.#life = life;
+  constructor(life: BrokerLifetime, sockets: Sockets) {
+    this.#lifetime = life;
     this.#sockets = sockets;
-    life.atEnd(() => {
+    life.onEnd(() => {
       for (const socket of this.#open) socket.destroy();
     });
   }
@@ -30,17 +30,17 @@ export class MortalSockets implements Sockets {
     matches?: ProtocolMatcher,
     webSocket?: WebSocketOptions,
   ): Promise<Listener> {
-    const opening = this.#sockets.listen(address, this.#untilDeath(accept), matches, webSocket);
-    this.#life.atEnd(() =>
+    const opening = this.#sockets.listen(address, this.#untilKilled(accept), matches, webSocket);
+    this.#lifetime.onEnd(() =>
       opening.then(
         (listener) => listener.close(0),
         () => undefined,
       ),
     );
-    const listener = await this.#life.outcome(opening);
+    const listener = await this.#lifetime.unlessKilled(opening);
     return {
       address: listener.address,
-      close: (graceMs) => this.#life.outcome(listener.close(graceMs)),
+      close: (graceMs) => this.#lifetime.unlessKilled(listener.close(graceMs)),
     };
   }
 
@@ -50,13 +50,13 @@ export class MortalSockets implements Sockets {
     connected: SocketHandler,
     tls?: SocketTls,
   ): Promise<void> {
-    return this.#life.outcome(
-      this.#sockets.connect(address, timeoutMs, this.#untilDeath(connected), tls),
+    return this.#lifetime.unlessKilled(
+      this.#sockets.connect(address, timeoutMs, this.#untilKilled(connected), tls),
     );
   }
 
-  #untilDeath(handler: SocketHandler): SocketHandler {
-    const life = this.#life;
+  #untilKilled(handler: SocketHandler): SocketHandler {
+    const life = this.#lifetime;
     return (socket): SocketEvents => {
       if (!life.alive) {
         socket.destroy();

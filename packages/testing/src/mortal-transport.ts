@@ -18,60 +18,62 @@ import type {
   UnaryHandler,
 } from '@relevo/base/ports';
 import type { GrpcTransport } from '@relevo/runtime/grpc-transport';
-import { never } from './life.ts';
-import type { Life } from './life.ts';
+import { neverSettles } from './life.ts';
+import type { BrokerLifetime } from './life.ts';
 
-export class MortalTransport implements Transport {
+export class KillableTransport implements Transport {
   readonly #transport: GrpcTransport;
-  readonly #life: Life;
+  readonly #lifetime: BrokerLifetime;
   readonly #channels = new Set<Channel>();
 
-  constructor(life: Life, transport: GrpcTransport) {
-    this.#life = life;
+  constructor(life: BrokerLifetime, transport: GrpcTransport) {
+    this.#lifetime = life;
     this.#transport = transport;
-    life.atEnd(() => {
+    life.onEnd(() => {
       for (const channel of [...this.#channels]) channel.close();
     });
   }
 
   dial(address: string, expected?: ExpectedCluster): Channel {
     const dialled = this.#transport.dial(address, expected);
-    const channel = new MortalChannel(dialled, this.#life, () => this.#channels.delete(channel));
+    const channel = new KillableChannel(dialled, this.#lifetime, () =>
+      this.#channels.delete(channel),
+    );
     this.#channels.add(channel);
     return channel;
   }
 
   async listen(address: string, routes: readonly Route[], name?: string): Promise<Listener> {
-    const served = routes.map((route) => untilDeath(route, this.#life));
+    const served = routes.map((route) => untilDeath(route, this.#lifetime));
     const opening = this.#transport.listen(address, served, name);
-    this.#life.atEnd(() =>
+    this.#lifetime.onEnd(() =>
       opening.then(
         (listener) => listener.abort(),
         () => undefined,
       ),
     );
-    const listener = await this.#life.outcome(opening);
+    const listener = await this.#lifetime.unlessKilled(opening);
     return {
       address: listener.address,
-      close: (graceMs) => this.#life.outcome(listener.close(graceMs)),
+      close: (graceMs) => this.#lifetime.unlessKilled(listener.close(graceMs)),
     };
   }
 
   probe(address: string, timeoutMs: number): Promise<ProbeResult> {
-    return this.#life.outcome(this.#transport.probe(address, timeoutMs));
+    return this.#lifetime.unlessKilled(this.#transport.probe(address, timeoutMs));
   }
 }
 
-class MortalChannel implements Channel {
+class KillableChannel implements Channel {
   readonly address: string;
   readonly #channel: Channel;
-  readonly #life: Life;
+  readonly #lifetime: BrokerLifetime;
   readonly #closed: () => void;
 
-  constructor(channel: Channel, life: Life, closed: () => void) {
+  constructor(channel: Channel, life: BrokerLifetime, closed: () => void) {
     this.address = channel.address;
     this.#channel = channel;
-    this.#life = life;
+    this.#lifetime = life;
     this.#closed = closed;
   }
 
@@ -80,7 +82,7 @@ class MortalChannel implements Channel {
     request: Request,
     options: CallOptions,
   ): Promise<Response> {
-    return this.#life.outcome(this.#channel.call(method, request, options));
+    return this.#lifetime.unlessKilled(this.#channel.call(method, request, options));
   }
 
   subscribe<Request, Response>(
@@ -88,14 +90,14 @@ class MortalChannel implements Channel {
     request: Request,
     events: StreamEvents<Response>,
   ): MessageStream<never> {
-    return this.#channel.subscribe(method, request, heardUntilDeath(events, this.#life));
+    return this.#channel.subscribe(method, request, heardUntilDeath(events, this.#lifetime));
   }
 
   open<Request, Response>(
     method: Method<Request, Response, 'bidi'>,
     events: StreamEvents<Response>,
   ): MessageStream<Request> {
-    return this.#channel.open(method, heardUntilDeath(events, this.#life));
+    return this.#channel.open(method, heardUntilDeath(events, this.#lifetime));
   }
 
   close(): void {
@@ -105,7 +107,7 @@ class MortalChannel implements Channel {
 }
 
 /** Wraps a stream's event handlers so that none is called after the broker is killed. */
-function heardUntilDeath<In>(events: StreamEvents<In>, life: Life): StreamEvents<In> {
+function heardUntilDeath<In>(events: StreamEvents<In>, life: BrokerLifetime): StreamEvents<In> {
   return {
     onMessage: (message) => {
       if (life.alive) events.onMessage(message);
@@ -127,11 +129,11 @@ function heardUntilDeath<In>(events: StreamEvents<In>, life: Life): StreamEvents
 
 const DEAF: StreamEvents<unknown> = { onMessage: () => undefined, onEnd: () => undefined };
 
-function untilDeath(route: Route, life: Life): Route {
+function untilDeath(route: Route, life: BrokerLifetime): Route {
   switch (route.kind) {
     case 'unary': {
       const handler: UnaryHandler<unknown, unknown> = (request, context) =>
-        life.alive ? life.outcome(route.handler(request, context)) : never();
+        life.alive ? life.unlessKilled(route.handler(request, context)) : neverSettles();
       return { ...route, handler };
     }
     case 'serverStream': {

@@ -1,6 +1,6 @@
 /** The options of `startCluster`, and their checks. */
 import { inspect } from 'node:util';
-import { nearest } from '@relevo/base/nearest';
+import { closestSpelling } from '@relevo/base/nearest';
 import type { Logger } from '@relevo/base/ports';
 
 export const LOG_LEVELS = ['debug', 'info', 'warn', 'error', 'silent'] as const;
@@ -75,7 +75,8 @@ const NAMES: Readonly<Record<keyof ClusterOptions, true>> = {
 
 /** Validates the options and fills in the defaults. Throws a TypeError that says what is allowed. */
 export function checkedOptions(options: ClusterOptions): CheckedOptions {
-  if (!isPlainObject(options)) throw wrong('the argument of startCluster', 'an object', options);
+  if (!isPlainObject(options))
+    throw invalidOptionError('the argument of startCluster', 'an object', options);
   for (const name of Object.keys(options)) {
     if (!Object.hasOwn(NAMES, name)) throw unknownName(name);
   }
@@ -91,29 +92,41 @@ export function checkedOptions(options: ClusterOptions): CheckedOptions {
     logger,
     startTimeoutMs = 30_000,
   } = options;
-  if (zones !== undefined && !isWhole(zones, 2, BROKERS_MAX)) {
-    throw wrong('zones', `a whole number from 2 to ${BROKERS_MAX}`, zones);
+  if (zones !== undefined && !isIntegerInRange(zones, 2, BROKERS_MAX)) {
+    throw invalidOptionError('zones', `a whole number from 2 to ${BROKERS_MAX}`, zones);
   }
-  if (!isWhole(brokers, zones ?? 1, BROKERS_MAX)) {
-    throw wrong('brokers', `a whole number from ${zones ?? 1} to ${BROKERS_MAX}`, brokers);
+  if (!isIntegerInRange(brokers, zones ?? 1, BROKERS_MAX)) {
+    throw invalidOptionError(
+      'brokers',
+      `a whole number from ${zones ?? 1} to ${BROKERS_MAX}`,
+      brokers,
+    );
   }
-  if (typeof secure !== 'boolean') throw wrong('secure', 'true or false', secure);
-  if (typeof mqtt !== 'boolean') throw wrong('mqtt', 'true or false', mqtt);
+  if (typeof secure !== 'boolean') throw invalidOptionError('secure', 'true or false', secure);
+  if (typeof mqtt !== 'boolean') throw invalidOptionError('mqtt', 'true or false', mqtt);
   if (!isPlainObject(settings)) {
-    throw wrong('settings', "an object such as { 'num.partitions': 6 }", settings);
+    throw invalidOptionError('settings', "an object such as { 'num.partitions': 6 }", settings);
   }
   if (directory !== undefined && (typeof directory !== 'string' || directory === '')) {
-    throw wrong('directory', 'the path of a directory', directory);
+    throw invalidOptionError('directory', 'the path of a directory', directory);
   }
-  if (typeof flush !== 'boolean') throw wrong('flush', 'true or false', flush);
+  if (typeof flush !== 'boolean') throw invalidOptionError('flush', 'true or false', flush);
   if (!LOG_LEVELS.includes(logLevel)) {
-    throw wrong('logLevel', `one of ${LOG_LEVELS.join(', ')}`, logLevel);
+    throw invalidOptionError('logLevel', `one of ${LOG_LEVELS.join(', ')}`, logLevel);
   }
   if (logger !== undefined && !LOGGER_METHODS.every((name) => isMethodOf(logger, name))) {
-    throw wrong('logger', `an object with the methods ${LOGGER_METHODS.join(', ')}`, logger);
+    throw invalidOptionError(
+      'logger',
+      `an object with the methods ${LOGGER_METHODS.join(', ')}`,
+      logger,
+    );
   }
-  if (!isWhole(startTimeoutMs, 1, DAY_MS)) {
-    throw wrong('startTimeoutMs', `a whole number from 1 to ${DAY_MS}`, startTimeoutMs);
+  if (!isIntegerInRange(startTimeoutMs, 1, DAY_MS)) {
+    throw invalidOptionError(
+      'startTimeoutMs',
+      `a whole number from 1 to ${DAY_MS}`,
+      startTimeoutMs,
+    );
   }
   return {
     brokers,
@@ -129,7 +142,7 @@ export function checkedOptions(options: ClusterOptions): CheckedOptions {
   };
 }
 
-export const isWhole = (value: unknown, min: number, max: number): boolean =>
+export const isIntegerInRange = (value: unknown, min: number, max: number): boolean =>
   typeof value === 'number' && Number.isInteger(value) && value >= min && value <= max;
 
 const isPlainObject = (value: unknown): boolean =>
@@ -138,14 +151,14 @@ const isPlainObject = (value: unknown): boolean =>
 const isMethodOf = (value: object, name: string): boolean =>
   typeof value === 'object' && value !== null && typeof Reflect.get(value, name) === 'function';
 
-export const wrong = (name: string, right: string, value: unknown): TypeError =>
+export const invalidOptionError = (name: string, right: string, value: unknown): TypeError =>
   new TypeError(
     `${name} must be ${right}, not ${inspect(value, { depth: 0, breakLength: Infinity })}`,
   );
 
 function unknownName(name: string): TypeError {
   const known = Object.keys(NAMES);
-  const near = nearest(name, known);
+  const near = closestSpelling(name, known);
   const meant = near === undefined ? '' : `: did you mean "${near}"?`;
   // A name with a dot is probably a broker setting, which belongs in `settings`.
   const place = name.includes('.') ? `: put it into settings: { '${name}': … }` : meant;

@@ -1,11 +1,11 @@
 import { assert } from '@relevo/base/assert';
-import type { Broker } from './broker.ts';
+import type { TestBroker } from './broker.ts';
 import { addressOf } from './broker-configs.ts';
 import { NO_SECURITY, createSecurity } from './cluster-security.ts';
 import type { ClusterSecurity } from './cluster-security.ts';
 import type { DataDirectory } from './data-directory.ts';
 import { freePorts } from './free-ports.ts';
-import { BROKERS_MAX, isWhole, wrong } from './options.ts';
+import { BROKERS_MAX, isIntegerInRange, invalidOptionError } from './options.ts';
 import type { TestCluster } from './test-cluster.ts';
 
 /**
@@ -18,25 +18,25 @@ const POLL_MS = 3;
 const PARTITION_MAX = 2 ** 31 - 1;
 
 /** Creates the brokers that the data directory lists, starting at index `from`. */
-export type BrokerMaker = (
+export type BrokerFactory = (
   data: DataDirectory,
   from: number,
   onRemoved: (id: number) => void,
-) => readonly Broker[];
+) => readonly TestBroker[];
 
 export class RunningCluster implements TestCluster {
   /** All brokers in the order of their ids, including decommissioned ones. */
-  readonly #brokers: Broker[] = [];
-  readonly #make: BrokerMaker;
+  readonly #brokers: TestBroker[] = [];
+  readonly #createBrokers: BrokerFactory;
   readonly #hasMqtt: boolean;
   #data: DataDirectory;
   #security: ClusterSecurity = NO_SECURITY;
   #stopping: Promise<void> | undefined;
 
-  constructor(data: DataDirectory, make: BrokerMaker, hasMqtt: boolean) {
+  constructor(data: DataDirectory, make: BrokerFactory, hasMqtt: boolean) {
     this.#hasMqtt = hasMqtt;
     this.#data = data;
-    this.#make = make;
+    this.#createBrokers = make;
   }
 
   get bootstrap(): readonly string[] {
@@ -87,7 +87,9 @@ export class RunningCluster implements TestCluster {
 
   /** Starts the brokers that have ports but do not exist yet. Resolves when they serve clients. */
   async start(): Promise<void> {
-    const made = this.#make(this.#data, this.#brokers.length, (id) => this.#noteRemoved(id));
+    const made = this.#createBrokers(this.#data, this.#brokers.length, (id) =>
+      this.#noteRemoved(id),
+    );
     this.#brokers.push(...made);
     const brokers = made.filter(({ id }) => !this.#isRemoved(id));
     // A broker that was decommissioned while it was down finds out now. That is no failure.
@@ -108,7 +110,7 @@ export class RunningCluster implements TestCluster {
       ...this.#data.httpPorts,
       ...this.#data.mqttPorts,
     ]);
-    this.#checkRuns();
+    this.#checkRunning();
     const { ports, kafkaPorts, httpPorts, mqttPorts } = this.#data;
     if (ports.length === BROKERS_MAX) {
       throw new RangeError(
@@ -129,7 +131,7 @@ export class RunningCluster implements TestCluster {
     const broker = this.#broker(id);
     if (!broker.running) {
       throw new Error(
-        `broker ${id} cannot be killed: ${broker.unready}; restart(${id}) starts it again`,
+        `broker ${id} cannot be killed: ${broker.notReadyReason}; restart(${id}) starts it again`,
       );
     }
     await broker.kill();
@@ -153,13 +155,14 @@ export class RunningCluster implements TestCluster {
   }
 
   async partitionLeader(topic: string, partition: number): Promise<number> {
-    if (typeof topic !== 'string' || topic === '') throw wrong('topic', 'the name of one', topic);
-    if (!isWhole(partition, 0, PARTITION_MAX)) {
-      throw wrong('partition', 'a whole number from 0', partition);
+    if (typeof topic !== 'string' || topic === '')
+      throw invalidOptionError('topic', 'the name of one', topic);
+    if (!isIntegerInRange(partition, 0, PARTITION_MAX)) {
+      throw invalidOptionError('partition', 'a whole number from 0', partition);
     }
     const beganMs = performance.now();
     for (;;) {
-      this.#checkRuns();
+      this.#checkRunning();
       const found = this.#leaderOf(topic, partition);
       if (typeof found === 'number') return found;
       const waitedMs = performance.now() - beganMs;
@@ -201,10 +204,14 @@ export class RunningCluster implements TestCluster {
     this.#data = this.#data.with({ removed: [...this.#data.removed, id] });
   }
 
-  #broker(id: number): Broker {
-    this.#checkRuns();
+  #broker(id: number): TestBroker {
+    this.#checkRunning();
     if (typeof id !== 'number') {
-      throw wrong('id', `the number of a broker, from 1 to ${this.#brokers.length}`, id);
+      throw invalidOptionError(
+        'id',
+        `the number of a broker, from 1 to ${this.#brokers.length}`,
+        id,
+      );
     }
     if (this.#isRemoved(id)) {
       throw new Error(`broker ${id} was decommissioned: addBroker() starts a new one`);
@@ -214,14 +221,14 @@ export class RunningCluster implements TestCluster {
     throw new RangeError(`there is no broker ${id}: the ids are 1 to ${this.#brokers.length}`);
   }
 
-  #brokersIn(zone: string): Broker[] {
+  #brokersIn(zone: string): TestBroker[] {
     const names = Object.keys(this.zones);
     if (names.length === 0) throw new Error('there are no zones: use startCluster({ zones: 3 })');
-    if (!names.includes(zone)) throw wrong('zone', `one of ${names.join(', ')}`, zone);
+    if (!names.includes(zone)) throw invalidOptionError('zone', `one of ${names.join(', ')}`, zone);
     return (this.zones[zone] ?? []).map((id) => this.#broker(id));
   }
 
-  #checkRuns(): void {
+  #checkRunning(): void {
     if (this.#stopping === undefined) return;
     throw new Error('the cluster was stopped: start a new one with startCluster');
   }
@@ -230,7 +237,7 @@ export class RunningCluster implements TestCluster {
     const images = this.#brokers.flatMap((broker) => broker.image ?? []);
     const newest = images.toSorted((a, b) => b.index - a.index)[0];
     if (newest === undefined) {
-      return { isMissing: false, why: `no broker runs:${this.#troubles(this.#brokers)}` };
+      return { isMissing: false, why: `no broker runs:${this.#describeProblems(this.#brokers)}` };
     }
     const partitions = newest.topicsByName.get(topic)?.partitions;
     const found = partitions?.[partition];
@@ -249,14 +256,14 @@ export class RunningCluster implements TestCluster {
     const leader = replicas.find((broker) => broker.id === found.leader);
     if (leader?.running === true) return leader.id;
     const why = `${topic}-${partition} has had no leader for ${LEADER_WAIT_MS} ms`;
-    return { isMissing: false, why: `${why}:${this.#troubles(replicas)}` };
+    return { isMissing: false, why: `${why}:${this.#describeProblems(replicas)}` };
   }
 
   /** What is wrong with these brokers, one per line, and what to do. */
-  #troubles(brokers: readonly Broker[]): string {
+  #describeProblems(brokers: readonly TestBroker[]): string {
     const lines = brokers
-      .filter((broker) => broker.unready !== undefined)
-      .map((broker) => `\n  - broker ${broker.id}: ${broker.unready}`);
+      .filter((broker) => broker.notReadyReason !== undefined)
+      .map((broker) => `\n  - broker ${broker.id}: ${broker.notReadyReason}`);
     const down = brokers.find((broker) => !broker.running);
     const advice =
       down === undefined

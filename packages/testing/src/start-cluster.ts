@@ -3,14 +3,14 @@ import { SILENT_LOGGER } from '@relevo/base/ports';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { createLogger } from '@relevo/runtime/logger';
 import { openStore, probeStore } from '@relevo/server/machine-setup';
-import { Broker } from './broker.ts';
+import { TestBroker } from './broker.ts';
 import { brokerConfigs } from './broker-configs.ts';
 import { openDataDirectory } from './data-directory.ts';
 import { freePorts } from './free-ports.ts';
 import { checkedOptions } from './options.ts';
 import type { CheckedOptions, ClusterOptions } from './options.ts';
 import { RunningCluster } from './running-cluster.ts';
-import type { BrokerMaker } from './running-cluster.ts';
+import type { BrokerFactory } from './running-cluster.ts';
 import type { TestCluster } from './test-cluster.ts';
 
 /** How often the start is tried. Another program may take a free port before the broker listens on it. */
@@ -60,7 +60,7 @@ async function checkStore([config]: readonly NodeConfig[]): Promise<void> {
   });
 }
 
-function brokerMaker(options: CheckedOptions): BrokerMaker {
+function brokerMaker(options: CheckedOptions): BrokerFactory {
   const { flush, startTimeoutMs, logLevel } = options;
   const logger =
     options.logger ??
@@ -68,7 +68,7 @@ function brokerMaker(options: CheckedOptions): BrokerMaker {
   return (data, from, onRemoved) =>
     brokerConfigs(data, options)
       .slice(from)
-      .map((config) => new Broker({ config, flush, logger, startTimeoutMs, onRemoved }));
+      .map((config) => new TestBroker({ config, flush, logger, startTimeoutMs, onRemoved }));
 }
 
 function isPortTaken(error: unknown): boolean {

@@ -121,8 +121,8 @@ test('a late copy of a version 1 marker does not end the next transaction', () =
       marker,
     };
     await it.hang(producer, 1);
-    await writer.writeOrdered(ordered);
+    await writer.writeForCoordinator(ordered);
     await it.hang(producer, 1, 1);
-    await writer.writeOrdered(ordered);
+    await writer.writeForCoordinator(ordered);
     expect(await it.log(1)).toEqual(['hangs', 'commit', 'hangs']);
   }));

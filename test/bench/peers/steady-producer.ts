@@ -7,7 +7,7 @@
 import { randomBytes } from 'node:crypto';
 import { createInterface } from 'node:readline';
 import { pathToFileURL } from 'node:url';
-import { Pace } from '@relevo/cli/bench/pace';
+import { RatePacer } from '@relevo/cli/bench/pace';
 import type * as Client from '@relevo/client';
 import { percentile, type Figures } from '../../lib/figures.ts';
 import { pause } from '../../lib/wait.ts';
@@ -52,7 +52,7 @@ async function connect({ brokers, topic, partitions }: SteadyOrder): Promise<Pro
 
 async function measure(producer: Producer, order: SteadyOrder): Promise<Figures> {
   const { topic, partitions, pids, seconds } = order;
-  const pace = new Pace(RECORDS_PER_S, performance.now());
+  const pace = new RatePacer(RECORDS_PER_S, performance.now());
   const sent: Promise<number>[] = [];
   const sendUpTo = async (count: number): Promise<void> => {
     while (sent.length < count) {

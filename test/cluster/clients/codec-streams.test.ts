@@ -3,7 +3,7 @@ import { Relevo } from '@relevo/client';
 import { FetchApi } from '@relevo/kafka-protocol/gen/apis';
 import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka-protocol/gen/fetch-request';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
-import { openRecords } from '@relevo/record/records';
+import { openRecordCursor } from '@relevo/record/records';
 import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { createPorts } from '@relevo/runtime/ports';
@@ -117,7 +117,7 @@ test.each(CODEC_STREAMS)('$type: $name', async (stream) => {
   }
   expect(code).toBe('NONE');
   const onProblem = (problem: string): never => expect.unreachable(problem);
-  const cursor = await openRecords(await storedAt(at), 0, codecs, 1000, { onProblem });
+  const cursor = await openRecordCursor(await storedAt(at), 0, codecs, 1000, { onProblem });
   const found: string[] = [];
   while (cursor.next())
     found.push(`${cursor.timestamp} ${Buffer.from(cursor.value ?? []).toString()}`);
@@ -126,7 +126,9 @@ test.each(CODEC_STREAMS)('$type: $name', async (stream) => {
 
 test('linked LZ4 blocks that are already stored can be read', async () => {
   const linked = CODEC_STREAMS.filter(({ name }) => name.includes('linked')).map(batchOf);
-  const cursors = await Promise.all(linked.map((batch) => openRecords(batch, 0, codecs, 1000)));
+  const cursors = await Promise.all(
+    linked.map((batch) => openRecordCursor(batch, 0, codecs, 1000)),
+  );
   expect(cursors.map((cursor) => cursor.next() && cursor.timestamp)).toEqual([1000, 1000]);
 });
 

@@ -1,7 +1,7 @@
 /** MongoDB's source with shards, large changes, equal ids, a long oplog and earlier drivers. */
 import { mkdtempSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { keyedPartition } from '@relevo/client/internal';
+import { partitionForKey } from '@relevo/client/internal';
 import { createPipeline, runPipeline } from '@relevo/connect';
 import { afterAll, beforeAll, test as anyTest, describe, expect, onTestFinished } from 'vitest';
 import { LineProcess } from '../../lib/line-process.ts';
@@ -189,7 +189,7 @@ anyTest.skipIf('missing' in MONGOD || !hasCommit(BEFORE_CANONICAL_IDS))(
     await untilEqual();
     const records = await stage.read('kept');
     expect(records).toHaveLength(41);
-    expect(records.filter(({ key, partition }) => partition !== keyedPartition(key, 3))).toEqual(
+    expect(records.filter(({ key, partition }) => partition !== partitionForKey(key, 3))).toEqual(
       [],
     );
     await logged(/equal ids.*relevo connect reset.*"kept"/);

@@ -1,5 +1,5 @@
 /** A PostgreSQL source with slow transforms, with a huge transaction, and with the positions of an earlier version. */
-import { keyedPartition } from '@relevo/client/internal';
+import { partitionForKey } from '@relevo/client/internal';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { postgresPrograms } from '../../lib/servers/postgres.ts';
 import { until } from '../../lib/wait.ts';
@@ -57,7 +57,7 @@ describe.skipIf(postgresPrograms() === undefined)('PostgreSQL to PostgreSQL', ()
       }
       const records = await replica.records();
       expect(records).toHaveLength(180);
-      expect(records.filter(({ key, partition }) => partition !== keyedPartition(key, 3))).toEqual(
+      expect(records.filter(({ key, partition }) => partition !== partitionForKey(key, 3))).toEqual(
         [],
       );
       await replica.sql('UPDATE t SET id = lower(id)');

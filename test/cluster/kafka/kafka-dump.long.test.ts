@@ -93,7 +93,7 @@ test('a compacted log, and its indexes', async (context) => {
   await log.sync();
   await log.advanceRecoveryPoint(log.logEndOffset);
   log.checkpoint().written();
-  const dirt = log.compaction.dirt(log.logEndOffset, START_MS);
+  const dirt = log.compaction.dirtyRange(log.logEndOffset, START_MS);
   const tools = { codecs, secret: new Uint8Array(16), mapBytes: 2 ** 20, dropsTombstones: true };
   const pieces = log.compaction.begin(dirt, { ...tools, nowMs: START_MS }).run();
   for (let next = await pieces.next(); next.done !== true;) next = await pieces.next();

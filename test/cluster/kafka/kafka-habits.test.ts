@@ -29,7 +29,7 @@ import { offsetFetchRequest } from '@relevo/kafka-protocol/gen/offset-fetch-requ
 import { produceRequest, topicProduceData } from '@relevo/kafka-protocol/gen/produce-request';
 import type { ProduceRequest } from '@relevo/kafka-protocol/gen/produce-request';
 import type { MessageCodec } from '@relevo/kafka-protocol/wire';
-import { errorNumber } from '@relevo/kafka-server/error-numbers';
+import { kafkaErrorCode } from '@relevo/kafka-server/error-numbers';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { MAX_TIMESTAMP_AT, nextOffsetAt, writeCrc } from '@relevo/record/batch-header';
 import { decodeRecords } from '@relevo/record/records';
@@ -174,12 +174,12 @@ describe.each([
       if (needs) await client.call(ProduceApi, batch('unknown', 1), BY_NAME);
       const { responses } = await client.call(ProduceApi, batch('sequence_gap', 2), BY_NAME);
       expect(responses[0].partitionResponses[0].errorCode).toBe(
-        errorNumber(needs ? 'NOT_ENOUGH_REPLICAS' : 'OUT_OF_ORDER_SEQUENCE_NUMBER'),
+        kafkaErrorCode(needs ? 'NOT_ENOUGH_REPLICAS' : 'OUT_OF_ORDER_SEQUENCE_NUMBER'),
       );
       const transactional = { ...batch('sequence_gap', 2), transactionalId: 't' };
       const refused = await client.call(ProduceApi, transactional, BY_NAME);
       expect(refused.responses[0].partitionResponses[0].errorCode).toBe(
-        errorNumber('OUT_OF_ORDER_SEQUENCE_NUMBER'),
+        kafkaErrorCode('OUT_OF_ORDER_SEQUENCE_NUMBER'),
       );
     },
     short_subscription: (client, needs) => join(client, 1, needs ? '' : '00000000'),
@@ -231,7 +231,7 @@ describe.each([
     for (const name of ['', null, 'another']) {
       expect(await ask({ name, topicId }, { name, topicId: unknown })).toMatchObject([
         { errorCode: 0, name: 'by-id', topicId },
-        { errorCode: errorNumber('UNKNOWN_TOPIC_ID'), name: null, topicId: unknown },
+        { errorCode: kafkaErrorCode('UNKNOWN_TOPIC_ID'), name: null, topicId: unknown },
       ]);
     }
   });

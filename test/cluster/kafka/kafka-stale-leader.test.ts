@@ -2,7 +2,7 @@
 import { Relevo } from '@relevo/client';
 import { ApiVersionsApi, FetchApi } from '@relevo/kafka-protocol/gen/apis';
 import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka-protocol/gen/fetch-request';
-import { errorNumber } from '@relevo/kafka-server/error-numbers';
+import { kafkaErrorCode } from '@relevo/kafka-server/error-numbers';
 import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
 import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';
@@ -43,7 +43,7 @@ async function fetchElsewhere({
   const request = fetchRequest({ rackId, topics: [fetchTopic({ topic, partitions })] });
   return until('the broker to know the topic', async () => {
     const [data] = (await client.call(FetchApi, request, BY_NAME)).responses[0].partitions;
-    return data.errorCode !== errorNumber('UNKNOWN_TOPIC_OR_PARTITION') && data;
+    return data.errorCode !== kafkaErrorCode('UNKNOWN_TOPIC_OR_PARTITION') && data;
   });
 }
 
@@ -58,7 +58,7 @@ test.each([
   ['librdkafka that may not know the leader', { currentLeaderEpoch: -1 }],
 ])('%s gets the usual error', async (_, options) => {
   expect(await fetchElsewhere(options)).toMatchObject({
-    errorCode: errorNumber('NOT_LEADER_OR_FOLLOWER'),
+    errorCode: kafkaErrorCode('NOT_LEADER_OR_FOLLOWER'),
     preferredReadReplica: -1,
     currentLeader: { leaderId: -1 },
   });

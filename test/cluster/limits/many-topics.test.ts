@@ -9,7 +9,7 @@ import {
   deleteTopicState,
   deleteTopicsRequest,
 } from '@relevo/kafka-protocol/gen/delete-topics-request';
-import { errorNumber } from '@relevo/kafka-server/error-numbers';
+import { kafkaErrorCode } from '@relevo/kafka-server/error-numbers';
 import { expect, onTestFinished, test } from 'vitest';
 import { LONG_TIMEOUTS, TestCluster } from '../../lib/cluster.ts';
 import { KafkaConnection } from '../../lib/kafka-connection.ts';
@@ -39,16 +39,16 @@ test('the topics of one request are one batch, in which each has its own outcome
 
   const names = Array.from({ length: 40 }, (_, number) => `t${number}`);
   expect(await create(['no name', ...names])).toEqual([
-    errorNumber('INVALID_TOPIC_EXCEPTION'),
+    kafkaErrorCode('INVALID_TOPIC_EXCEPTION'),
     ...names.map(() => 0),
   ]);
   expect(await firstLine('topic created')).toMatchObject({ topics: 40 });
 
   await relevo.admin.alterBrokerSettings({ set: { 'max.broker.partitions': 41 } });
   expect(await create(['t0', 'last', 'more'])).toEqual([
-    errorNumber('TOPIC_ALREADY_EXISTS'),
+    kafkaErrorCode('TOPIC_ALREADY_EXISTS'),
     0,
-    errorNumber('POLICY_VIOLATION'),
+    kafkaErrorCode('POLICY_VIOLATION'),
   ]);
 
   const deleted = names.slice(0, 10);

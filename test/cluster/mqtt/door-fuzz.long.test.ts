@@ -1,6 +1,6 @@
 /** Clients that send damaged packets, too many, or none, against a real broker. */
-import { decode } from '@relevo/mqtt/door/decode';
-import { Framer } from '@relevo/mqtt/door/framer';
+import { decodePacket } from '@relevo/mqtt/door/decode';
+import { PacketFramer } from '@relevo/mqtt/door/framer';
 import { Refusal } from '@relevo/mqtt/door/reasons';
 import { Prng } from '@relevo/simulation/world/prng';
 import { afterAll, beforeAll, expect, test } from 'vitest';
@@ -60,12 +60,12 @@ function damaged(packet: Buffer): Buffer {
 
 /** The door reads nothing after such a packet, so each connection gets one, as its last. */
 function isFinal(packet: Buffer, version: number): boolean {
-  const framer = new Framer();
+  const framer = new PacketFramer();
   framer.push(packet);
   try {
     return (
       framer.next(Infinity)?.length !== packet.length ||
-      ['disconnect', 'pingreq'].includes(decode(packet, version === 5 ? '5' : '3.1.1').kind)
+      ['disconnect', 'pingreq'].includes(decodePacket(packet, version === 5 ? '5' : '3.1.1').kind)
     );
   } catch (error) {
     if (error instanceof Refusal) return true;

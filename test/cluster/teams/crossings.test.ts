@@ -1,5 +1,5 @@
 /** The ways by which data could cross between two teams, although each direct call is refused. */
-import { StateFold } from '@relevo/coordination/carried/state-fold';
+import { MirroredStateBuilder } from '@relevo/coordination/carried/state-fold';
 import { MirrorSourceApi } from '@relevo/kafka-protocol/mirror-source-api';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { RecordCursor } from '@relevo/record/records';
@@ -368,7 +368,7 @@ test("one team's mirror gets that team's offsets and results, and only the decis
   const committing = async () => {
     const at = stateTopics.findIndex(({ name }) => name === '__transaction_state');
     const { batches } = (await ask({ positions })).reads[at];
-    const [fold, counts] = [new StateFold(() => true), []];
+    const [fold, counts] = [new MirroredStateBuilder(() => true), []];
     const reader = fold.readerOf('__transaction_state', 0);
     for (const batch of batchesOf(batches))
       for (

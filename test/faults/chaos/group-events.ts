@@ -1,5 +1,5 @@
 /** What the instances of a group wrote, and what follows from it. */
-import { GroupLedger } from '@relevo/simulation/checkers/group-ledger';
+import { GroupDeliveryChecker } from '@relevo/simulation/checkers/group-ledger';
 
 /** The same clock in all processes of a machine, in ms. */
 export const clockMs = (): number => Number(process.hrtime.bigint() / 1000n) / 1000;
@@ -47,7 +47,7 @@ export interface Verdict {
 /** `abrupt`: instances that were killed. */
 export function judgeEvents(events: readonly GroupEvent[], abrupt: ReadonlySet<string>): Verdict {
   const wrong: string[] = [];
-  const ledger = new GroupLedger((error) => wrong.push(error.message));
+  const ledger = new GroupDeliveryChecker((error) => wrong.push(error.message));
   const processedBy = new Map<string, string>();
   const unlucky = new Set(abrupt);
   let processed = 0;
@@ -55,7 +55,8 @@ export function judgeEvents(events: readonly GroupEvent[], abrupt: ReadonlySet<s
   let repeatedInVain = 0;
   for (const event of events) {
     if (event.what === 'lost') unlucky.add(event.instance);
-    if (event.what === 'got') ledger.got({ member: event.instance, epoch: event.epoch }, event);
+    if (event.what === 'got')
+      ledger.noteDelivery({ member: event.instance, epoch: event.epoch }, event);
     if (event.what !== 'processed') continue;
     processed++;
     const record = `${event.partition} ${event.offset}`;

@@ -17,7 +17,7 @@ import {
 import { ApiVersionsResponseCodec } from '@relevo/kafka-protocol/gen/api-versions-response';
 import { Decoder } from '@relevo/kafka-protocol/wire';
 import { int32At } from '@relevo/record/ints';
-import { History } from '@relevo/simulation/history';
+import { ClientHistory } from '@relevo/simulation/history';
 import { KafkaClient } from '@relevo/simulation/kafka/kafka-client';
 import { KafkaProducer } from '@relevo/simulation/kafka/kafka-producer';
 import { KafkaReader } from '@relevo/simulation/kafka/kafka-reader';
@@ -347,7 +347,7 @@ const after = async <Value extends string>(ms: number, value: Value): Promise<Va
 
 /** A producer and a consumer of another topic. They check everything that they see. */
 class HealthyClients {
-  readonly #history = new History();
+  readonly #history = new ClientHistory();
   readonly #wrong: unknown[] = [];
   readonly #acknowledgedMs: number[] = [];
   readonly #clients: readonly KafkaClient[];

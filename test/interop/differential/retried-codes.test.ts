@@ -1,7 +1,7 @@
 /** Each retriable state of a broker reaches clients as a code that they retry. */
 import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { retriedCode, retriedCodeOf } from '@relevo/kafka-server/retried-codes';
+import { toRetriableCode, retriableCodeOfError } from '@relevo/kafka-server/retried-codes';
 import { expect, test } from 'vitest';
 import { notRetrying } from '../../lib/client-reactions.ts';
 
@@ -27,7 +27,7 @@ test.each([
 ] as const)('clients retry %s in each passing state', (api, kind, exceptions) => {
   expect(PASSING).toEqual(expect.arrayContaining(['DISK_FULL', 'THROTTLED', 'SHUTTING_DOWN']));
   for (const code of PASSING) {
-    const clients = notRetrying(api, retriedCode(kind, code));
+    const clients = notRetrying(api, toRetriableCode(kind, code));
     expect(
       clients.filter((client) => client !== 'ruby-kafka'),
       code,
@@ -45,12 +45,12 @@ test.each([
   ['SyncGroup', 'classicMember', ['COORDINATOR_LOAD_IN_PROGRESS']],
   ['Heartbeat', 'classicMember', ['COORDINATOR_LOAD_IN_PROGRESS']],
 ] as const)('ruby-kafka retries %s in each passing state', (api, kind, exceptions) => {
-  const codes = new Set(PASSING.map((code) => retriedCode(kind, code)));
+  const codes = new Set(PASSING.map((code) => toRetriableCode(kind, code)));
   const ending = [...codes].filter((code) => notRetrying(api, code).includes('ruby-kafka'));
   expect(ending).toEqual(exceptions);
 });
 
 test('a limit stays final, although it has the code of a freeze', () => {
   const refusal = { code: 'POLICY_VIOLATION', message: 'there are too many queues' } as const;
-  expect(retriedCodeOf('shareFetch', refusal)).toBe('POLICY_VIOLATION');
+  expect(retriableCodeOfError('shareFetch', refusal)).toBe('POLICY_VIOLATION');
 });

@@ -2,7 +2,7 @@
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { PassThrough } from 'node:stream';
 import { messageOf } from '@relevo/base/errors';
-import { wholeProgram } from '@relevo/cli/program';
+import { programWithAllCommands } from '@relevo/cli/program';
 import { recordJson } from '@relevo/cli/record-json';
 import {
   SHARE_DEFAULTS,
@@ -18,13 +18,19 @@ import { PromMetrics } from '@relevo/runtime/metrics';
 import protobuf from 'protobufjs';
 import { absolutePath, protoPaths } from '../../../packages/rpc/proto-files.ts';
 
-type Command = Awaited<ReturnType<typeof wholeProgram>>;
+type Command = Awaited<ReturnType<typeof programWithAllCommands>>;
 
 export async function commandEntries(): Promise<string[]> {
   const stream = new PassThrough();
   const streams = { stdin: stream, stdout: stream, stderr: stream };
   const { signal } = new AbortController();
-  const program = await wholeProgram({ ...streams, env: {}, program: '', signal, exitCode: 0 });
+  const program = await programWithAllCommands({
+    ...streams,
+    env: {},
+    program: '',
+    signal,
+    exitCode: 0,
+  });
   const entriesOf = (command: Command, path: string): string[] => [
     path,
     ...command.aliases().map((alias) => `${path} alias ${alias}`),

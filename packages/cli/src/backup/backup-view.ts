@@ -8,7 +8,7 @@ import type {
   RestoredCluster,
   RestorePoint,
 } from '@relevo/client';
-import { table } from '../output.ts';
+import { formatTable } from '../output.ts';
 import { rulesTable } from '../security/rules-table.ts';
 import type { Style } from '../style.ts';
 import { isoTime } from '../time.ts';
@@ -16,7 +16,7 @@ import { bytesText, durationText, plural } from '../units.ts';
 
 type TopicArchive = ArchiveStatus['topics'][number];
 
-export function statusText(status: ArchiveStatus, nowMs: number, style: Style): string {
+export function backupStatusText(status: ArchiveStatus, nowMs: number, style: Style): string {
   const { store, generation, restoredFrom, topics, problems } = status;
   const problemLines = problems.map((problem) => `${style.red('problem')}: ${problem}`).join('\n');
   if (store === '')
@@ -29,8 +29,8 @@ export function statusText(status: ArchiveStatus, nowMs: number, style: Style): 
       ? ['the store and its points are hidden: they need the right "describe" on the cluster']
       : [
           `store:   ${store} (${generation === '' ? 'not reached yet' : `folder ${generation}`})`,
-          `points:  ${scheduleText(status, nowMs)}`,
-          `bytes:   ${sizesText(topics)}; points also hold newer records`,
+          `points:  ${backupScheduleText(status, nowMs)}`,
+          `bytes:   ${backupSizesText(topics)}; points also hold newer records`,
           ...(restoredFrom === '' ? [] : [`origin:  restored from point ${restoredFrom}`]),
         ];
   const rows = topics.map((topic) => [
@@ -40,12 +40,12 @@ export function statusText(status: ArchiveStatus, nowMs: number, style: Style): 
   ]);
   return paragraphs(
     summary.join('\n'),
-    rows.length > 0 && table(['topic', 'local', 'remote', 'upload lag', ''], rows, style),
+    rows.length > 0 && formatTable(['topic', 'local', 'remote', 'upload lag', ''], rows, style),
     problemLines,
   );
 }
 
-export function scheduleText(
+export function backupScheduleText(
   { points, lastPointMs, pointIntervalMs }: ArchiveStatus,
   nowMs: number,
 ): string {
@@ -56,7 +56,7 @@ export function scheduleText(
   return `${kept}; made ${pointIntervalMs === 0 ? 'only on request' : `every ${durationText(pointIntervalMs)}`}`;
 }
 
-export function sizesText(topics: readonly TopicArchive[]): string {
+export function backupSizesText(topics: readonly TopicArchive[]): string {
   const sum = (field: 'localBytes' | 'remoteBytes' | 'uploadLagBytes'): string =>
     bytesText(topics.reduce((total, topic) => total + topic[field], 0));
   return `${sum('localBytes')} local, ${sum('remoteBytes')} remote, ${sum('uploadLagBytes')} upload lag`;
@@ -64,7 +64,9 @@ export function sizesText(topics: readonly TopicArchive[]): string {
 
 /** Returns the archive paragraph of `topic describe`. It is empty if the cluster has no object store. */
 export const archiveText = (topic: TopicArchive | undefined): string =>
-  topic ? `\n\narchive: ${[sizesText([topic]), ...topicNotes(topic, Date.now())].join('; ')}` : '';
+  topic
+    ? `\n\narchive: ${[backupSizesText([topic]), ...topicNotes(topic, Date.now())].join('; ')}`
+    : '';
 
 const topicNotes = (topic: TopicArchive, nowMs: number): string[] => [
   ...(topic.isTiered ? ['tiered'] : []),
@@ -81,7 +83,7 @@ function partialNote(stale: readonly string[]): string {
   return stale.length > 0 ? `partial: no leader for ${stale.slice(0, 3).join(', ')}${more}` : '';
 }
 
-export const pointText = ({
+export const restorePointText = ({
   id,
   topics,
   partitions,
@@ -90,7 +92,7 @@ export const pointText = ({
 }: RestorePoint): string =>
   `point ${id} (${plural(topics, 'topic')}, ${plural(partitions, 'partition')}, ${bytesText(bytes)}) ${partialNote(stalePartitions)}`.trimEnd();
 
-export function pointsText({ points, generation }: ListedPoints, style: Style): string {
+export function restorePointsText({ points, generation }: ListedPoints, style: Style): string {
   if (points.length === 0) return 'no restore points yet; make one with: relevo backup create';
   const rows = points.map((point) => [
     point.id,
@@ -106,7 +108,7 @@ export function pointsText({ points, generation }: ListedPoints, style: Style): 
       .filter(Boolean)
       .join(', '),
   ]);
-  return table(['point', 'time', 'cluster', 'topics', 'size', ''], rows, style);
+  return formatTable(['point', 'time', 'cluster', 'topics', 'size', ''], rows, style);
 }
 
 export function restoreText(restored: RestoredCluster, style: Style): string {
@@ -118,12 +120,12 @@ export function restoreText(restored: RestoredCluster, style: Style): string {
     bytesText(topic.bytes),
   ]);
   return paragraphs(
-    rows.length > 0 && table(['topic', 'partitions', 'replicas', 'size'], rows, style),
+    rows.length > 0 && formatTable(['topic', 'partitions', 'replicas', 'size'], rows, style),
     users.length === 0
       ? 'users: none'
       : `users, with the passwords that they had then: ${users.join(', ')}`,
     roles.length > 0 &&
-      table(
+      formatTable(
         ['role', 'member'],
         roles.map(({ role, user }) => [role, user]),
         style,
@@ -139,7 +141,7 @@ export function lossesText(losses: readonly RemoteOnlyRecords[], style: Style): 
     const lost = endOffset > startOffset ? `${startOffset} to ${endOffset - 1}` : 'none yet';
     return [topic, partition, lost, Math.max(startOffset, endOffset)];
   });
-  return table(
+  return formatTable(
     ['topic', 'partition', 'offsets only in the store', 'the disks begin at'],
     rows,
     style,
@@ -170,12 +172,13 @@ export function foldersText(
     ]),
   );
   return paragraphs(
-    table(['folder', 'cluster', 'state', 'last seen', 'points', 'size'], rows, style),
-    pins.length > 0 && table(['pin of', 'keeps point', 'in folder', 'age', 'size'], pins, style),
+    formatTable(['folder', 'cluster', 'state', 'last seen', 'points', 'size'], rows, style),
+    pins.length > 0 &&
+      formatTable(['pin of', 'keeps point', 'in folder', 'age', 'size'], pins, style),
   );
 }
 
-export const releaseText = (
+export const folderReleaseText = (
   { folder, topics, warnings, executed }: ReleasedFolder & { readonly executed: boolean },
   nowMs: number,
   style: Style,

@@ -31,7 +31,7 @@ const RETRY_MS = 100;
 const OF_ONE_BROKER = /fewer replicas|rack\(s\)/;
 
 /** Restores a backup and reads all its records. Rejects at the first partition that cannot be loaded or read. */
-export async function runDrill(
+export async function runRestoreDrill(
   broker: ScratchBroker,
   id: string,
   show: (part: number, text: string) => void,

@@ -4,10 +4,10 @@ import type { Admin } from '@relevo/client';
 import { parseTime } from '@relevo/http-api/time';
 import { CommandError, usageError } from '../exit-codes.ts';
 import type { Output } from '../output.ts';
-import { isoTime, noteMoment } from '../time.ts';
+import { isoTime, noteParsedTime } from '../time.ts';
 
 /** Parses the user's choice of a backup. Returns a backup id, `latest`, or a Unix timestamp in ms. */
-export function parsePoint(out: Output, text: string): string | number {
+export function parseRestorePointChoice(out: Output, text: string): string | number {
   if (/^(?:latest|\d{8}-\d{6}-\w+)$/.test(text)) return text;
   const ageMs = parseDuration(text);
   const timestamp = ageMs === undefined ? parseTime(text) : Date.now() - ageMs;
@@ -16,12 +16,12 @@ export function parsePoint(out: Output, text: string): string | number {
       `"${text}" is not a point: use an id from "relevo backup list", latest, a time (2026-11-21T08:00:00Z) or an age (15m)`,
     );
   }
-  noteMoment(out, text, { timestamp });
+  noteParsedTime(out, text, { timestamp });
   return timestamp;
 }
 
 /** Returns the id of a restore point. A time selects the last complete point at or before it. */
-export async function choosePoint(
+export async function chooseRestorePoint(
   admin: Admin,
   wanted: string | number,
   whose: 'own' | 'other' | 'own first',

@@ -22,7 +22,7 @@ import { DirectoryStore } from '@relevo/runtime/stores/directory-store';
 import { openStore, readSecrets } from '@relevo/server/machine-setup';
 import { createNode } from '@relevo/server/node';
 import type { BrokerParts, Node } from '@relevo/server/node-types';
-import type { Host } from '../context.ts';
+import type { ProcessHost } from '../context.ts';
 import { CommandError, EXIT } from '../exit-codes.ts';
 import { makeSecretFile } from '../local-cluster/secret-file.ts';
 import type { Settings } from '../setting-options.ts';
@@ -31,7 +31,7 @@ import { overlayStore } from './overlay-store.ts';
 /** The config file, environment and flags from which the object store's settings (`archive.*`) are read. */
 export interface StoreSources {
   readonly file: string | undefined;
-  readonly environment: Host['env'];
+  readonly environment: ProcessHost['env'];
   readonly flags: Settings;
 }
 

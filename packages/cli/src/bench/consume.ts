@@ -1,14 +1,14 @@
 /** Reads a topic from its beginning to the end it had when the benchmark started. */
 import type { Relevo } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
-import { Meter, figuresOf, live, type Figures } from './report.ts';
+import { ThroughputMeter, benchResultsOf, showLiveRates, type BenchResults } from './report.ts';
 
 export async function benchConsume(
   context: CommandContext,
   relevo: Relevo,
   topic: string,
   recordsMax: number,
-): Promise<Figures> {
+): Promise<BenchResults> {
   const starts = await relevo.admin.listOffsets({ topic, at: 'earliest' });
   const ends = await relevo.admin.listOffsets({ topic, at: 'latest', isolation: 'read_committed' });
   const left = new Map(
@@ -18,10 +18,10 @@ export async function benchConsume(
       )
       .map(({ partition, offset }) => [partition, offset]),
   );
-  const meter = new Meter();
-  const display = live(context, meter);
+  const meter = new ThroughputMeter();
+  const display = showLiveRates(context, meter);
   try {
-    if (left.size === 0) return figuresOf('consume', topic, meter, undefined);
+    if (left.size === 0) return benchResultsOf('consume', topic, meter, undefined);
     const consumer = relevo.consumer({
       partitions: [...left].map(([partition, until]) => ({ topic, partition, until })),
       from: 'earliest',
@@ -35,5 +35,5 @@ export async function benchConsume(
   } finally {
     display.stop();
   }
-  return figuresOf('consume', topic, meter, undefined);
+  return benchResultsOf('consume', topic, meter, undefined);
 }

@@ -7,9 +7,9 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Relevo } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
 import { CommandError, asError } from '../exit-codes.ts';
-import { Latencies, type LatencySummary } from './latencies.ts';
-import { Pace } from './pace.ts';
-import { Meter, figuresOf, live, type EndToEndFigures } from './report.ts';
+import { LatencyHistogram, type LatencySummary } from './latencies.ts';
+import { RatePacer } from './pace.ts';
+import { ThroughputMeter, benchResultsOf, showLiveRates, type EndToEndResults } from './report.ts';
 
 export interface EndToEndLoad {
   readonly topic: string;
@@ -34,9 +34,9 @@ export async function benchEndToEnd(
   context: CommandContext,
   relevo: Relevo,
   load: EndToEndLoad,
-): Promise<EndToEndFigures> {
-  const run = new Run(relevo, load);
-  const display = live(context, run.meter);
+): Promise<EndToEndResults> {
+  const run = new EndToEndRun(relevo, load);
+  const display = showLiveRates(context, run.meter);
   try {
     await run.listen();
     if (load.oneAtATime === undefined) await run.send(context.signal);
@@ -46,15 +46,15 @@ export async function benchEndToEnd(
     display.stop();
     await run.close();
   }
-  return run.figures();
+  return run.results();
 }
 
-class Run {
-  readonly meter = new Meter();
+class EndToEndRun {
+  readonly meter = new ThroughputMeter();
   readonly #relevo: Relevo;
   readonly #load: EndToEndLoad;
-  readonly #arrivals = new Latencies();
-  readonly #acks = new Latencies();
+  readonly #arrivals = new LatencyHistogram();
+  readonly #acks = new LatencyHistogram();
   readonly #sentMs: number[] = [];
   readonly #consumer;
   readonly #producer;
@@ -101,7 +101,7 @@ class Run {
   async send(signal: AbortSignal): Promise<void> {
     const { ratePerS, durationMs } = this.#load;
     const records = this.#warmUpRecords + Math.round((ratePerS * durationMs) / 1000);
-    const pace = new Pace(ratePerS, performance.now());
+    const pace = new RatePacer(ratePerS, performance.now());
     while (this.#sentMs.length < records && !signal.aborted && this.#failure === undefined) {
       const sentMs = pace.take(performance.now());
       if (sentMs === undefined) {
@@ -172,10 +172,10 @@ class Run {
     await this.#consuming;
   }
 
-  figures(): EndToEndFigures {
+  results(): EndToEndResults {
     const acks: LatencySummary = this.#acks.summary();
     return {
-      ...figuresOf('end-to-end', this.#load.topic, this.meter, this.#arrivals),
+      ...benchResultsOf('end-to-end', this.#load.topic, this.meter, this.#arrivals),
       ackP50Ms: acks.p50Ms,
       ackP99Ms: acks.p99Ms,
       ackP999Ms: acks.p999Ms,

@@ -11,7 +11,7 @@ export interface LatencySummary {
   readonly maxMs: number;
 }
 
-export class Latencies {
+export class LatencyHistogram {
   readonly #histogram: Histogram = build({
     lowestDiscernibleValue: 1,
     highestTrackableValue: HIGHEST_US,

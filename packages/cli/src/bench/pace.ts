@@ -6,7 +6,7 @@
 /** Timers normally fire up to this late. */
 const TIMER_SLACK_MS = 2;
 
-export class Pace {
+export class RatePacer {
   readonly #ratePerS: number;
   readonly #startMs: number;
   #given = 0;

@@ -4,7 +4,7 @@ import { randomBytes } from 'node:crypto';
 const POOL = 64;
 
 /** Returns values of `bytes` bytes from a fixed pool, in turn. */
-export function payloads(bytes: number): () => Uint8Array {
+export function payloadGenerator(bytes: number): () => Uint8Array {
   const pool = Array.from({ length: POOL }, () => randomBytes(bytes));
   let next = 0;
   return () => pool[next++ % POOL] ?? new Uint8Array(bytes);

@@ -2,10 +2,10 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Delivery, Relevo } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
-import { Latencies } from './latencies.ts';
-import { Pace } from './pace.ts';
-import { payloads } from './payloads.ts';
-import { Meter, figuresOf, live, type Figures } from './report.ts';
+import { LatencyHistogram } from './latencies.ts';
+import { RatePacer } from './pace.ts';
+import { payloadGenerator } from './payloads.ts';
+import { ThroughputMeter, benchResultsOf, showLiveRates, type BenchResults } from './report.ts';
 
 export interface ProduceLoad {
   readonly topic: string;
@@ -28,9 +28,9 @@ export async function benchProduce(
   context: CommandContext,
   relevo: Relevo,
   load: ProduceLoad,
-): Promise<Figures> {
-  const latencies = new Latencies();
-  const meter = new Meter();
+): Promise<BenchResults> {
+  const latencies = new LatencyHistogram();
+  const meter = new ThroughputMeter();
   let failure: Error | undefined;
   const acked = (delivery: Delivery): void => {
     if (delivery.error !== undefined) {
@@ -49,9 +49,9 @@ export async function benchProduce(
     onDelivery: acked,
   });
   const { topic } = load;
-  const value = payloads(load.recordBytes);
-  const pace = new Pace(load.ratePerS, performance.now());
-  const display = live(context, meter);
+  const value = payloadGenerator(load.recordBytes);
+  const pace = new RatePacer(load.ratePerS, performance.now());
+  const display = showLiveRates(context, meter);
   const record = (index: number): { topic: string; key?: string; value: Uint8Array } =>
     load.keys === 0
       ? { topic, value: value() }
@@ -81,11 +81,11 @@ export async function benchProduce(
     }
     await producer.flush();
     meter.stop();
-    if (failure === undefined) meter.settle(index, index * load.recordBytes);
+    if (failure === undefined) meter.setFinalTotals(index, index * load.recordBytes);
   } finally {
     display.stop();
     await producer.close();
   }
   if (failure !== undefined) context.out.note(`first failure: ${failure.message}`);
-  return figuresOf('produce', topic, meter, latencies);
+  return benchResultsOf('produce', topic, meter, latencies);
 }

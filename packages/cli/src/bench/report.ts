@@ -1,13 +1,13 @@
 /** Output of a benchmark: a live line while it runs, a table or one JSON object at the end. */
 import type { CommandContext } from '../context.ts';
-import { table } from '../output.ts';
-import { bytesText, count, durationText } from '../units.ts';
-import type { Latencies, LatencySummary } from './latencies.ts';
+import { formatTable } from '../output.ts';
+import { bytesText, formatCount, durationText } from '../units.ts';
+import type { LatencyHistogram, LatencySummary } from './latencies.ts';
 
 const LIVE_EVERY_MS = 1000;
 
 /** Counts records and measures the time. */
-export class Meter {
+export class ThroughputMeter {
   records = 0;
   bytes = 0;
   failed = 0;
@@ -25,7 +25,7 @@ export class Meter {
   }
 
   /** Replaces the record and byte counts with the benchmark's final totals. */
-  settle(records: number, bytes: number): void {
+  setFinalTotals(records: number, bytes: number): void {
     this.records = records;
     this.bytes = bytes;
   }
@@ -40,7 +40,7 @@ export class Meter {
 }
 
 /** The results of a benchmark. An MB is 10^6 bytes of keys and values. */
-export interface Figures extends Partial<LatencySummary> {
+export interface BenchResults extends Partial<LatencySummary> {
   readonly benchmark: string;
   readonly topic: string;
   readonly records: number;
@@ -51,19 +51,19 @@ export interface Figures extends Partial<LatencySummary> {
   readonly mbPerS: number;
 }
 
-export interface EndToEndFigures extends Figures {
+export interface EndToEndResults extends BenchResults {
   readonly ackP50Ms: number;
   readonly ackP99Ms: number;
   readonly ackP999Ms: number;
   readonly ackMaxMs: number;
 }
 
-export function figuresOf(
+export function benchResultsOf(
   benchmark: string,
   topic: string,
-  meter: Meter,
-  latencies: Latencies | undefined,
-): Figures {
+  meter: ThroughputMeter,
+  latencies: LatencyHistogram | undefined,
+): BenchResults {
   const seconds = Math.max(meter.elapsedMs, 1e-3) / 1000;
   return {
     benchmark,
@@ -78,17 +78,17 @@ export function figuresOf(
   };
 }
 
-export const printFigures = (context: CommandContext, figures: Figures): void =>
+export const printBenchResults = (context: CommandContext, figures: BenchResults): void =>
   context.out.result(figures, () => figuresTable(figures));
 
 /** Prints the end-to-end latencies: one row for arrivals, and one for acknowledgements. */
-export function printEndToEnd(context: CommandContext, figures: EndToEndFigures): void {
+export function printEndToEnd(context: CommandContext, figures: EndToEndResults): void {
   const ms = (value = 0): string => value.toFixed(2);
   const { p50Ms, p99Ms, p999Ms, maxMs, ackP50Ms, ackP99Ms, ackP999Ms, ackMaxMs } = figures;
   context.out.result(figures, () =>
     [
-      `${count(figures.records)} records at ${count(figures.recordsPerS)} records/s`,
-      table(
+      `${formatCount(figures.records)} records at ${formatCount(figures.recordsPerS)} records/s`,
+      formatTable(
         ['', 'p50 ms', 'p99 ms', 'p99.9 ms', 'max ms'],
         [
           ['send to arrival', ms(p50Ms), ms(p99Ms), ms(p999Ms), ms(maxMs)],
@@ -99,13 +99,13 @@ export function printEndToEnd(context: CommandContext, figures: EndToEndFigures)
   );
 }
 
-function figuresTable(figures: Figures): string {
+function figuresTable(figures: BenchResults): string {
   const head = ['records', 'amount', 'time', 'records/s', 'MB/s'];
   const row = [
-    count(figures.records),
+    formatCount(figures.records),
     bytesText(figures.bytes),
     durationText(figures.elapsedMs),
-    count(figures.recordsPerS),
+    formatCount(figures.recordsPerS),
     figures.mbPerS.toFixed(1),
   ];
   const { p50Ms, p99Ms, p999Ms, maxMs } = figures;
@@ -115,13 +115,13 @@ function figuresTable(figures: Figures): string {
   }
   if (figures.failed > 0) {
     head.push('failed');
-    row.push(count(figures.failed));
+    row.push(formatCount(figures.failed));
   }
-  return table(head, [row]);
+  return formatTable(head, [row]);
 }
 
 /** Shows the rates of the last second, every second, until `stop`. */
-export function live(context: CommandContext, meter: Meter): { stop(): void } {
+export function showLiveRates(context: CommandContext, meter: ThroughputMeter): { stop(): void } {
   let records = 0;
   let bytes = 0;
   const timer = setInterval(() => {
@@ -129,7 +129,7 @@ export function live(context: CommandContext, meter: Meter): { stop(): void } {
     const mb = ((meter.bytes - bytes) / 1e6) * (1000 / LIVE_EVERY_MS);
     records = meter.records;
     bytes = meter.bytes;
-    const line = `${durationText(meter.elapsedMs)}: ${count(rate)} records/s, ${mb.toFixed(1)} MB/s`;
+    const line = `${durationText(meter.elapsedMs)}: ${formatCount(rate)} records/s, ${mb.toFixed(1)} MB/s`;
     if (context.out.progressTerminal) context.out.progress(line);
     else context.out.note(line);
   }, LIVE_EVERY_MS);

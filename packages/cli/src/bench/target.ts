@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import type { Relevo } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
 
-export interface TargetOptions {
+export interface BenchTopicOptions {
   readonly topic?: string;
   readonly partitions: number;
   readonly replicationFactor?: number;
@@ -11,9 +11,9 @@ export interface TargetOptions {
 }
 
 /** Runs `work` on the topic. A temporary topic is deleted afterwards, also if `work` fails. */
-export async function withTarget<Result>(
+export async function withBenchTopic<Result>(
   context: CommandContext,
-  options: TargetOptions,
+  options: BenchTopicOptions,
   work: (relevo: Relevo, topic: string) => Promise<Result>,
 ): Promise<Result> {
   const relevo = await context.connect();

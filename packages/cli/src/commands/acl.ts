@@ -3,19 +3,24 @@ import { ANONYMOUS_NAME, aclKey } from '@relevo/base/rights';
 import type { Suggestions } from '@relevo/client';
 import { CLIENT_ID_PLACEHOLDER } from '@relevo/domain/mqtt-rules';
 import { Command } from 'commander';
-import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
+import {
+  commandAction,
+  withClusterOptions,
+  type CommandContext,
+  type ProcessHost,
+} from '../context.ts';
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
-import { table } from '../output.ts';
-import { momentOption } from '../position.ts';
-import { watchQueues, withQueues } from '../security/affected-queues.ts';
+import { formatTable } from '../output.ts';
+import { timestampOption } from '../position.ts';
+import { trackAffectedQueues, withAffectedQueues } from '../security/affected-queues.ts';
 import {
   aclCommandLine,
   principalOf,
-  repeated,
+  collectNames,
   resourceText,
   tasksOf,
-  userNamed,
-  whoIs,
+  parseUserName,
+  parsePrincipal,
   withRuleOptions,
   type RuleOptions,
 } from '../security/rule-options.ts';
@@ -26,7 +31,7 @@ const WHO = "a user, role:NAME, or '*' for everybody";
 /** The most permissions in one suggested `relevo acl` command, so that it is not too long for a shell. */
 const RIGHTS_PER_COMMAND = 50;
 
-export function aclCommand(host: Host): Command {
+export function aclCommand(host: ProcessHost): Command {
   const acl = new Command('acl').description(
     'Say who may do what, for example: relevo acl allow billing --consume orders --group billing',
   );
@@ -34,26 +39,26 @@ export function aclCommand(host: Host): Command {
     withRuleOptions(acl.command(name).argument('<who>', WHO));
   change('allow')
     .description('allow tasks')
-    .action(action(host, adding('allow')));
+    .action(commandAction(host, adding('allow')));
   change('deny')
     .description('forbid tasks, whatever other rules allow')
-    .action(action(host, adding('deny')));
+    .action(commandAction(host, adding('deny')));
   change('revoke')
     .description('undo "allow"')
     .option('--denial', 'undo "deny" instead')
-    .action(action(host, revoke));
+    .action(commandAction(host, revoke));
   acl
     .command('list')
     .description('list the rules; for a user, also those of its roles and of everybody')
     .argument('[who]', WHO)
-    .action(action(host, list));
+    .action(commandAction(host, list));
   withRuleOptions(acl.command('why'))
     .description(
       'show which rights a user lacks for tasks, and the commands that grant them; exit code 1 if it lacks one',
     )
     .argument('[user]', 'default: you')
-    .option('--token-role <name>', "a role in the user's token; may be repeated", repeated)
-    .action(action(host, why));
+    .option('--token-role <name>', "a role in the user's token; may be repeated", collectNames)
+    .action(commandAction(host, why));
   acl
     .command('suggest')
     .description(
@@ -61,7 +66,7 @@ export function aclCommand(host: Host): Command {
     )
     .argument('[user]', 'default: all')
     .option('--from <time>', 'only what was recorded from this time or age (7d) on')
-    .action(action(host, suggest));
+    .action(commandAction(host, suggest));
   acl.commands.forEach(withClusterOptions);
   return acl;
 }
@@ -74,14 +79,14 @@ function noteMode({ out }: CommandContext, mode: string): void {
 const adding =
   (verb: 'allow' | 'deny') =>
   async (context: CommandContext, who: string, options: RuleOptions): Promise<void> => {
-    const grant = { ...whoIs(who), ...tasksOf(options) };
+    const grant = { ...parsePrincipal(who), ...tasksOf(options) };
     const { security } = (await context.connect()).admin;
     const { mode } = await security.check({ rights: [] });
-    const affected = verb === 'deny' ? await watchQueues(security) : undefined;
+    const affected = verb === 'deny' ? await trackAffectedQueues(security) : undefined;
     const rules = await security[verb](grant);
     const queues = (await affected?.(rules)) ?? [];
     context.out.result({ rules, queues }, (shown) =>
-      withQueues(rulesTable(rules, context.out.style), shown.queues),
+      withAffectedQueues(rulesTable(rules, context.out.style), shown.queues),
     );
     noteMode(context, mode);
   };
@@ -91,9 +96,9 @@ async function revoke(
   who: string,
   options: RuleOptions & { readonly denial?: boolean },
 ): Promise<void> {
-  const grant = { ...whoIs(who), ...tasksOf(options), denial: options.denial === true };
+  const grant = { ...parsePrincipal(who), ...tasksOf(options), denial: options.denial === true };
   const { security } = (await context.connect()).admin;
-  const affected = await watchQueues(security);
+  const affected = await trackAffectedQueues(security);
   const removed = await security.revoke(grant);
   if (removed.length === 0) {
     throw new CommandError(
@@ -102,7 +107,7 @@ async function revoke(
   }
   const queues = await affected(grant.denial ? [] : removed);
   context.out.result({ removed, queues }, (shown) =>
-    withQueues(`removed:\n${rulesTable(removed, context.out.style)}`, shown.queues),
+    withAffectedQueues(`removed:\n${rulesTable(removed, context.out.style)}`, shown.queues),
   );
   if (grant.denial || !('user' in grant) || context.out.json) return;
   // Check whether the user still has access. Ignore errors: the caller may have revoked its own
@@ -115,7 +120,7 @@ async function revoke(
 }
 
 async function list(context: CommandContext, name: string | undefined): Promise<void> {
-  const who = name === undefined ? undefined : whoIs(name);
+  const who = name === undefined ? undefined : parsePrincipal(name);
   const { security } = (await context.connect()).admin;
   const principals = who && new Set([principalOf(who)]);
   if (who !== undefined && 'user' in who) {
@@ -136,7 +141,7 @@ async function list(context: CommandContext, name: string | undefined): Promise<
 }
 
 const onlyUser = (name: string | undefined): { readonly user?: string } =>
-  name === undefined ? {} : { user: userNamed(name) };
+  name === undefined ? {} : { user: parseUserName(name) };
 
 async function why(
   context: CommandContext,
@@ -169,7 +174,7 @@ async function why(
   ];
   context.out.result({ user, mode, allowed, rights, commands }, (shown) =>
     [
-      table(
+      formatTable(
         ['action', 'resource', 'verdict', 'rule'],
         rights.map(({ rule, ...right }) => [
           right.action,
@@ -210,7 +215,7 @@ async function suggest(
   options: { readonly from?: string },
 ): Promise<void> {
   const { out } = context;
-  const query = { ...onlyUser(name), fromMs: momentOption(out, '--from', options.from) ?? 0 };
+  const query = { ...onlyUser(name), fromMs: timestampOption(out, '--from', options.from) ?? 0 };
   const { security } = (await context.connect()).admin;
   const { grants, skipped, unknownEvents } = await security.suggest(query);
   // A saved script may be meant for another cluster, which RELEVO_BOOTSTRAP then names.

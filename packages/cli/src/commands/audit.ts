@@ -1,10 +1,15 @@
 /** `relevo audit`: prints logins, denials and changes. */
 import { Command, Option } from 'commander';
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import type { AuditEvent } from '@relevo/client';
-import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
-import { momentOption } from '../position.ts';
-import { choice } from '../security/rule-options.ts';
+import {
+  commandAction,
+  withClusterOptions,
+  type CommandContext,
+  type ProcessHost,
+} from '../context.ts';
+import { timestampOption } from '../position.ts';
+import { parseChoice } from '../security/rule-options.ts';
 import { isoTime } from '../time.ts';
 
 const KINDS: readonly AuditEvent['kind'][] = [
@@ -27,10 +32,10 @@ interface AuditOptions {
 
 const kinds = (text: string, before: readonly string[] = []): string[] => [
   ...before,
-  ...text.split(',').map((kind) => choice(kind, KINDS)),
+  ...text.split(',').map((kind) => parseChoice(kind, KINDS)),
 ];
 
-export const auditCommand = (host: Host): Command =>
+export const auditCommand = (host: ProcessHost): Command =>
   withClusterOptions(
     new Command('audit')
       .description(
@@ -46,7 +51,7 @@ export const auditCommand = (host: Host): Command =>
       .option('--from <time>', 'from this time or age (15m) on')
       .addOption(new Option('--until <time>', 'before this time or age').conflicts('follow'))
       .option('-f, --follow', 'wait for new events')
-      .action(action(host, audit)),
+      .action(commandAction(host, audit)),
   );
 
 async function audit(
@@ -56,8 +61,8 @@ async function audit(
 ): Promise<void> {
   const { out } = context;
   const { kind = KINDS, resource, host, follow = false } = options;
-  const fromMs = momentOption(out, '--from', options.from) ?? 0;
-  const untilMs = momentOption(out, '--until', options.until) ?? Infinity;
+  const fromMs = timestampOption(out, '--from', options.from) ?? 0;
+  const untilMs = timestampOption(out, '--until', options.until) ?? Infinity;
   const isWanted = (event: AuditEvent): boolean =>
     kind.includes(event.kind) &&
     event.timeMs < untilMs &&
@@ -71,7 +76,9 @@ async function audit(
     if (!isWanted(event)) continue;
     isEmpty = false;
     await out.bytes(
-      Buffer.from(`${printable(out.json ? JSON.stringify(event) : eventText(event))}\n`),
+      Buffer.from(
+        `${escapeControlCharacters(out.json ? JSON.stringify(event) : eventText(event))}\n`,
+      ),
     );
     if (!out.open) return;
   }

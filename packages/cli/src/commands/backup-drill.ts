@@ -1,13 +1,18 @@
 /** `relevo backup drill`: tries a restore on this machine, without a cluster. */
 import { Command } from 'commander';
 import type { ListedPoints } from '@relevo/client';
-import { pointText } from '../backup/backup-view.ts';
-import { runDrill, type DrillReport } from '../backup/drill.ts';
-import { parsePoint } from '../backup/point-choice.ts';
-import { action, withOutputOptions, type CommandContext, type Host } from '../context.ts';
+import { restorePointText } from '../backup/backup-view.ts';
+import { runRestoreDrill, type DrillReport } from '../backup/drill.ts';
+import { parseRestorePointChoice } from '../backup/point-choice.ts';
+import {
+  commandAction,
+  withOutputOptions,
+  type CommandContext,
+  type ProcessHost,
+} from '../context.ts';
 import { CommandError, EXIT, usageError } from '../exit-codes.ts';
-import { progressOn } from '../moves/following.ts';
-import { table } from '../output.ts';
+import { progressReporter } from '../moves/following.ts';
+import { formatTable } from '../output.ts';
 import { pathOption } from '../path-option.ts';
 import type { Settings } from '../setting-options.ts';
 import type { Style } from '../style.ts';
@@ -20,7 +25,7 @@ interface DrillOptions {
   readonly cluster?: string;
 }
 
-export const drillCommand = (host: Host): Command =>
+export const drillCommand = (host: ProcessHost): Command =>
   withOutputOptions(new Command('drill'))
     .description(
       'restore a point into a throw-away broker on this machine, and read all of it. It only reads the store, and ' +
@@ -34,7 +39,7 @@ export const drillCommand = (host: Host): Command =>
       archiveSetting,
     )
     .option('--cluster <id>', 'the cluster id or folder, if several clusters share the store')
-    .action(action(host, drill));
+    .action(commandAction(host, drill));
 
 function archiveSetting(text: string, earlier: Settings | undefined): Settings {
   const [, key, value = ''] = /^(archive\.[^=]+)=(.*)$/.exec(text) ?? [];
@@ -47,7 +52,7 @@ async function drill(
   given: string,
   { config = env['RELEVO_CONFIG'], set = {}, cluster }: DrillOptions,
 ): Promise<void> {
-  const wanted = parsePoint(out, given);
+  const wanted = parseRestorePointChoice(out, given);
   const sources = {
     file: config ? pathOption(config, env) : undefined,
     environment: env,
@@ -59,7 +64,7 @@ async function drill(
     const list = (): Promise<ListedPoints> => broker.admin.backups.list({ signal: broker.signal });
     const store = broker.node.settings.current['archive.store'];
     const id = choose(await list(), wanted, { store, cluster });
-    return runDrill(broker, id, progressOn(out)).catch(async (error: unknown) => {
+    return runRestoreDrill(broker, id, progressReporter(out)).catch(async (error: unknown) => {
       // Check whether the test restore failed because the live cluster has deleted the restore
       // point meanwhile.
       const { points, problems } = await list();
@@ -110,9 +115,9 @@ function reportText(
 ): string {
   const rows = topics.map((one) => [one.topic, one.partitions, one.records, bytesText(one.bytes)]);
   return [
-    `${table(['topic', 'partitions', 'records', 'size'], rows, style)}\n`,
+    `${formatTable(['topic', 'partitions', 'records', 'size'], rows, style)}\n`,
     ...warnings.map((warning) => `${style.yellow('warning')}: ${warning}`),
-    `${style.green('passed')}: ${pointText(point)} of cluster ${point.clusterId}, from ${isoTime(point.timeMs)}`,
+    `${style.green('passed')}: ${restorePointText(point)} of cluster ${point.clusterId}, from ${isoTime(point.timeMs)}`,
     `restored in ${durationText(restoreMs)}, and read in ${durationText(readMs)}`,
   ].join('\n');
 }

@@ -1,14 +1,14 @@
 /** Clusters that share an object store each have a folder in it. These commands manage other clusters' folders. */
 import type { Command } from 'commander';
-import { foldersText, releaseText } from '../backup/backup-view.ts';
-import { action, type CommandContext, type Host } from '../context.ts';
+import { foldersText, folderReleaseText } from '../backup/backup-view.ts';
+import { commandAction, type CommandContext, type ProcessHost } from '../context.ts';
 import { suggestedCommand } from '../suggested-command.ts';
 
-export function addStoreCommands(backup: Command, host: Host): void {
+export function addStoreCommands(backup: Command, host: ProcessHost): void {
   backup
     .command('folders')
     .description('list the clusters in the store, with their sizes, pins and last signs of life')
-    .action(action(host, folders));
+    .action(commandAction(host, folders));
   backup
     .command('release')
     .description(
@@ -16,7 +16,7 @@ export function addStoreCommands(backup: Command, host: Host): void {
     )
     .argument('<folder>', 'from "relevo backup folders"')
     .option('--execute', 'delete them')
-    .action(action(host, release));
+    .action(commandAction(host, release));
 }
 
 async function folders({ connect, out }: CommandContext): Promise<void> {
@@ -34,7 +34,7 @@ async function release(
     await connect()
   ).admin.backups.release(folder, { validateOnly: !execute });
   out.result({ ...released, executed: execute }, (shown) =>
-    releaseText(shown, Date.now(), out.style),
+    folderReleaseText(shown, Date.now(), out.style),
   );
   const command = suggestedCommand(context, 'backup release --execute', released.folder.generation);
   if (!execute && !out.json) out.note(`nothing was changed; to do this: ${command}`);

@@ -3,32 +3,32 @@ import { Command } from 'commander';
 import type { Admin, PointRestoreOptions, RemoteOnlyRecords } from '@relevo/client';
 import {
   lossesText,
-  pointText,
-  pointsText,
+  restorePointText,
+  restorePointsText,
   restoreText,
-  statusText,
+  backupStatusText,
 } from '../backup/backup-view.ts';
-import { choosePoint, parsePoint } from '../backup/point-choice.ts';
+import { chooseRestorePoint, parseRestorePointChoice } from '../backup/point-choice.ts';
 import {
-  action,
-  explain,
+  commandAction,
+  explainError,
   printError,
   withClusterOptions,
   type CommandContext,
-  type Host,
+  type ProcessHost,
 } from '../context.ts';
 import { EXIT, usageError, type ExitCode } from '../exit-codes.ts';
-import { progressOn } from '../moves/following.ts';
+import { progressReporter } from '../moves/following.ts';
 import type { Output } from '../output.ts';
 import { suggestedCommand } from '../suggested-command.ts';
-import { bytesText, count, plural } from '../units.ts';
+import { bytesText, formatCount, plural } from '../units.ts';
 import { drillCommand } from './backup-drill.ts';
 import { addStoreCommands } from './backup-store.ts';
 
 const POINT = 'an id, latest, or the last point up to a time (2026-11-21T08:00:00Z) or age (15m)';
 const UNANSWERED = new Set(['ARCHIVE_UNAVAILABLE', 'NO_BROKER', 'TIMED_OUT', 'REQUEST_TIMED_OUT']);
 
-export function backupCommand(host: Host): Command {
+export function backupCommand(host: ProcessHost): Command {
   const backup = new Command('backup').description(
     'Restore points of the running cluster. The brokers need the setting archive.store.',
   );
@@ -37,15 +37,15 @@ export function backupCommand(host: Host): Command {
     .description(
       'show the last point, upload lag, and local and remote bytes; exit code 1 if something fails',
     )
-    .action(action(host, status));
+    .action(commandAction(host, status));
   backup
     .command('list')
     .description('list the points of all clusters in the store')
-    .action(action(host, list));
+    .action(commandAction(host, list));
   backup
     .command('create')
     .description('make a point now; exit code 1 if it is partial')
-    .action(action(host, create));
+    .action(commandAction(host, create));
   backup
     .command('verify')
     .description(
@@ -53,7 +53,7 @@ export function backupCommand(host: Host): Command {
     )
     .argument('[point]', POINT, 'latest')
     .action(
-      action(host, (context, given: string) =>
+      commandAction(host, (context, given: string) =>
         verify(context, given).catch((error: unknown) => reportUnchecked(context.out, error)),
       ),
     );
@@ -67,7 +67,7 @@ export function backupCommand(host: Host): Command {
     .option('--as <name>', 'restore the topic under another name')
     .option('--execute', 'restore the cluster')
     .option('--no-wait', 'do not wait until the partitions serve clients')
-    .action(action(host, restore));
+    .action(commandAction(host, restore));
   backup
     .command('reset')
     .description(
@@ -75,7 +75,7 @@ export function backupCommand(host: Host): Command {
     )
     .option('--execute', 'forget all points and uploads')
     .option('--accept-loss', 'also give up the records that are only in the store')
-    .action(action(host, reset));
+    .action(commandAction(host, reset));
   addStoreCommands(backup, host);
   backup.commands.forEach(withClusterOptions);
   return backup.addCommand(drillCommand(host));
@@ -83,13 +83,13 @@ export function backupCommand(host: Host): Command {
 
 async function status({ connect, out }: CommandContext): Promise<ExitCode> {
   const found = await (await connect()).admin.backups.status();
-  out.result(found, (shown) => statusText(shown, Date.now(), out.style));
+  out.result(found, (shown) => backupStatusText(shown, Date.now(), out.style));
   return found.problems.length > 0 ? EXIT.failed : EXIT.ok;
 }
 
 async function list({ connect, out }: CommandContext): Promise<void> {
   const listed = await (await connect()).admin.backups.list();
-  out.result(listed, (shown) => pointsText(shown, out.style));
+  out.result(listed, (shown) => restorePointsText(shown, out.style));
   if (!out.json) for (const problem of listed.problems) out.note(`warning: ${problem}`);
 }
 
@@ -98,15 +98,15 @@ async function create({ connect, out }: CommandContext): Promise<ExitCode> {
   if (!out.json) out.progress('uploading what the store lacks…');
   const point = await admin.backups.create({ allowPartial: true });
   if (!out.json) out.progressDone();
-  out.result(point, (shown) => `created ${pointText(shown)}`);
+  out.result(point, (shown) => `created ${restorePointText(shown)}`);
   return point.stalePartitions.length > 0 ? EXIT.failed : EXIT.ok;
 }
 
 async function verify({ connect, out }: CommandContext, given: string): Promise<ExitCode> {
-  const wanted = parsePoint(out, given);
+  const wanted = parseRestorePointChoice(out, given);
   const { admin } = await connect();
-  const show = progressOn(out);
-  const check = await admin.backups.verify(await choosePoint(admin, wanted, 'own first'), {
+  const show = progressReporter(out);
+  const check = await admin.backups.verify(await chooseRestorePoint(admin, wanted, 'own first'), {
     onProgress: ({ point, checkedBytes }) =>
       show(checkedBytes / (point.bytes || 1), `${bytesText(checkedBytes)} checked`),
   });
@@ -114,7 +114,7 @@ async function verify({ connect, out }: CommandContext, given: string): Promise<
   const intact = check.problems.length === 0;
   const verdict = intact ? out.style.green('intact') : out.style.red('DAMAGED');
   out.result({ ...check, intact }, ({ point, problems }) =>
-    [...problems, `${verdict}: ${pointText(point)}`].join('\n'),
+    [...problems, `${verdict}: ${restorePointText(point)}`].join('\n'),
   );
   return intact ? EXIT.ok : EXIT.failed;
 }
@@ -124,7 +124,7 @@ async function verify({ connect, out }: CommandContext, given: string): Promise<
  * unreachable. This has its own exit code, so that scripts can tell it from a corrupt backup.
  */
 function reportUnchecked(out: Output, error: unknown): ExitCode {
-  if (!UNANSWERED.has(explain(error).code)) throw error;
+  if (!UNANSWERED.has(explainError(error).code)) throw error;
   printError(out, error);
   return EXIT.unavailable;
 }
@@ -144,11 +144,16 @@ async function restore(
   const { connect, out } = context;
   const { topic, as, wait } = options;
   if (as !== undefined && topic === undefined) throw usageError('--as needs --topic');
-  const wanted = parsePoint(out, given);
+  const wanted = parseRestorePointChoice(out, given);
   const { admin } = await connect();
   if (topic === undefined)
-    return restoreCluster(context, admin, await choosePoint(admin, wanted, 'other'), options);
-  const point = await choosePoint(admin, wanted, 'own');
+    return restoreCluster(
+      context,
+      admin,
+      await chooseRestorePoint(admin, wanted, 'other'),
+      options,
+    );
+  const point = await chooseRestorePoint(admin, wanted, 'own');
   const restored = await admin.backups.restoreTopic(point, { topic, as, ...waiting(out, wait) });
   if (!out.json) out.progressDone();
   out.result(
@@ -178,7 +183,7 @@ async function restoreCluster(
   out.result(
     { ...restored, executed: execute },
     (shown) =>
-      `${execute ? 'restored' : 'would restore'} cluster ${shown.point.clusterId} from ${pointText(shown.point)}`,
+      `${execute ? 'restored' : 'would restore'} cluster ${shown.point.clusterId} from ${restorePointText(shown.point)}`,
   );
   const command = suggestedCommand(context, `backup restore ${id} --execute`);
   if (execute) noteRestored(context, wait);
@@ -194,12 +199,12 @@ function noteRestored(context: CommandContext, hasWaited: boolean): void {
 }
 
 function waiting(out: Output, wait: boolean): PointRestoreOptions {
-  const show = progressOn(out);
+  const show = progressReporter(out);
   return {
     wait,
     onProgress: ({ partitions, restoringPartitions, problems }) => {
       const ready = partitions - restoringPartitions;
-      const text = `${count(ready)} of ${plural(partitions, 'partition')} loaded; Ctrl-C ends only the wait`;
+      const text = `${formatCount(ready)} of ${plural(partitions, 'partition')} loaded; Ctrl-C ends only the wait`;
       show(ready / (partitions || 1), text, problems[0]);
     },
   };
@@ -218,7 +223,7 @@ async function reset(
   const losses = await backups.planReset().catch((error: unknown): readonly RemoteOnlyRecords[] => {
     // Older brokers cannot list the records that `backup reset` would lose. It is safe to assume
     // none, because without --accept-loss they refuse a reset that would lose any.
-    if (explain(error).code === 'UNSUPPORTED_VERSION' && store && !acceptLoss) return [];
+    if (explainError(error).code === 'UNSUPPORTED_VERSION' && store && !acceptLoss) return [];
     throw error;
   });
   if (!out.json && losses.length > 0)

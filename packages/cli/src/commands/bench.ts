@@ -3,14 +3,14 @@ import { Command, Option } from 'commander';
 import { benchConsume } from '../bench/consume.ts';
 import { NUMBER_BYTES, benchEndToEnd } from '../bench/end-to-end.ts';
 import { benchProduce } from '../bench/produce.ts';
-import { printEndToEnd, printFigures } from '../bench/report.ts';
-import { withTarget, type TargetOptions } from '../bench/target.ts';
+import { printEndToEnd, printBenchResults } from '../bench/report.ts';
+import { withBenchTopic, type BenchTopicOptions } from '../bench/target.ts';
 import {
-  action,
+  commandAction,
   integerBetween,
   withClusterOptions,
   type CommandContext,
-  type Host,
+  type ProcessHost,
 } from '../context.ts';
 import { EXIT, type ExitCode } from '../exit-codes.ts';
 import { quantityBetween } from '../quantity-options.ts';
@@ -19,7 +19,7 @@ const KIB = 1024;
 const RECORD_BYTES_MAX = 1024 * KIB;
 const RECORDS_MAX = Number.MAX_SAFE_INTEGER;
 
-export function benchCommand(host: Host): Command {
+export function benchCommand(host: ProcessHost): Command {
   const bench = new Command('bench').description(
     'Measure a running cluster from this process. Without --topic, it uses a temporary topic.',
   );
@@ -50,14 +50,14 @@ export function benchCommand(host: Host): Command {
       quantityBetween(KIB, 16 * KIB * KIB, 'bytes'),
       64 * KIB,
     )
-    .action(action(host, produce));
+    .action(commandAction(host, produce));
   target(bench.command('consume'))
     .description(
       'read a topic from its beginning; without --topic, a temporary topic is filled first',
     )
     .addOption(records(1_000_000))
     .addOption(recordBytes(KIB, 0))
-    .action(action(host, consume));
+    .action(commandAction(host, consume));
   target(bench.command('end-to-end'))
     .description('latency from sending a record to receiving it, at a steady rate')
     .option('--rate <n>', 'records per second', integerBetween(1, 10_000_000), 1000)
@@ -75,7 +75,7 @@ export function benchCommand(host: Host): Command {
       quantityBetween(0, 60_000, 'ms'),
       0,
     )
-    .action(action(host, endToEnd));
+    .action(commandAction(host, endToEnd));
   return bench;
 }
 
@@ -110,7 +110,7 @@ const rate = (): Option =>
     integerBetween(1, 100_000_000),
   );
 
-interface ProduceOptions extends TargetOptions {
+interface ProduceOptions extends BenchTopicOptions {
   readonly records: number;
   readonly recordBytes: number;
   readonly rate?: number;
@@ -127,28 +127,28 @@ const QUEUEING =
   'for the latency of your load, set --rate, or use "relevo bench end-to-end"';
 
 const produce = (context: CommandContext, options: ProduceOptions): Promise<ExitCode> =>
-  withTarget(context, options, async (relevo, topic) => {
+  withBenchTopic(context, options, async (relevo, topic) => {
     const { rate: ratePerS = Infinity, linger: lingerMs } = options;
     const load = { ...options, topic, ratePerS, lingerMs };
     const figures = await benchProduce(context, relevo, load);
-    printFigures(context, figures);
+    printBenchResults(context, figures);
     if (options.rate === undefined) context.out.note(QUEUEING);
     return figures.failed === 0 ? EXIT.ok : EXIT.failed;
   });
 
-interface ConsumeOptions extends TargetOptions {
+interface ConsumeOptions extends BenchTopicOptions {
   readonly records: number;
   readonly recordBytes: number;
 }
 
 const consume = (context: CommandContext, options: ConsumeOptions): Promise<ExitCode> =>
-  withTarget(context, options, async (relevo, topic) => {
+  withBenchTopic(context, options, async (relevo, topic) => {
     if (options.topic === undefined) {
       context.out.note('writing records …');
       await benchProduce(context, relevo, { ...FILLING, ...options, topic });
       context.out.note('reading them …');
     }
-    printFigures(context, await benchConsume(context, relevo, topic, options.records));
+    printBenchResults(context, await benchConsume(context, relevo, topic, options.records));
     return EXIT.ok;
   });
 
@@ -160,7 +160,7 @@ const FILLING = {
   batchBytes: 64 * KIB,
 } as const;
 
-interface EndToEndOptions extends TargetOptions {
+interface EndToEndOptions extends BenchTopicOptions {
   readonly rate: number;
   readonly duration: number;
   readonly warmUp: number;
@@ -170,7 +170,7 @@ interface EndToEndOptions extends TargetOptions {
 }
 
 const endToEnd = (context: CommandContext, options: EndToEndOptions): Promise<ExitCode> =>
-  withTarget(context, options, async (relevo, topic) => {
+  withBenchTopic(context, options, async (relevo, topic) => {
     const figures = await benchEndToEnd(context, relevo, {
       topic,
       ratePerS: options.rate,

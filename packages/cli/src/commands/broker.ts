@@ -1,6 +1,6 @@
 /** `relevo broker`: one broker in this process. */
 import { Command, Option } from 'commander';
-import type { Host } from '../context.ts';
+import type { ProcessHost } from '../context.ts';
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
 
 interface BrokerOptions {
@@ -12,7 +12,7 @@ interface BrokerOptions {
   readonly bootstrap?: string | true;
 }
 
-export function brokerCommand(host: Host): Command {
+export function brokerCommand(host: ProcessHost): Command {
   return new Command('broker')
     .description(
       'Run one broker until SIGTERM or SIGINT. Settings come from the file, RELEVO_… environment variables ' +
@@ -63,7 +63,7 @@ function setting(text: string, earlier: Readonly<Record<string, string>>): Recor
   return { ...earlier, [text.slice(0, at)]: text.slice(at + 1) };
 }
 
-function stopWithStdin(host: Host): void {
+function stopWithStdin(host: ProcessHost): void {
   host.stdin.once('end', () => {
     // On Windows a real signal would end the process without running its handlers.
     if (!process.emit('SIGTERM', 'SIGTERM')) process.kill(process.pid, 'SIGTERM');

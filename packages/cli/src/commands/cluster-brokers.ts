@@ -3,15 +3,15 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { RelevoError } from '@relevo/client';
 import { Argument, Option, type Command } from 'commander';
 import {
-  action,
+  commandAction,
   integerBetween,
   withClusterOptions,
   type CommandContext,
-  type Host,
+  type ProcessHost,
 } from '../context.ts';
 import { EXIT, type ExitCode } from '../exit-codes.ts';
-import { timeoutOption, watchCommand, withProgress } from '../moves/following.ts';
-import { planSummary } from '../moves/moves-view.ts';
+import { timeoutOption, watchCommand, withMoveProgress } from '../moves/following.ts';
+import { movePlanSummary } from '../moves/moves-view.ts';
 import { suggestedCommand } from '../suggested-command.ts';
 import { durationText } from '../units.ts';
 
@@ -20,7 +20,7 @@ const ASK_EVERY_MS = 500;
 export const idArgument = (meaning = 'the id that "relevo cluster status" shows'): Argument =>
   new Argument('<id>', meaning).argParser(integerBetween(0, 2 ** 31 - 1));
 
-export function addBrokerCommands(cluster: Command, host: Host): void {
+export function addBrokerCommands(cluster: Command, host: ProcessHost): void {
   withClusterOptions(
     cluster
       .command('decommission')
@@ -38,7 +38,7 @@ export function addBrokerCommands(cluster: Command, host: Host): void {
           'dryRun',
         ]),
       )
-      .action(action(host, decommission)),
+      .action(commandAction(host, decommission)),
   );
   withClusterOptions(
     cluster
@@ -46,7 +46,7 @@ export function addBrokerCommands(cluster: Command, host: Host): void {
       .description('let a broker lead and stay in sync only where it is needed; it keeps copying')
       .addArgument(idArgument())
       .option('--end', 'end that, also if the controller began it')
-      .action(action(host, degrade)),
+      .action(commandAction(host, degrade)),
   );
   withClusterOptions(
     cluster
@@ -55,7 +55,7 @@ export function addBrokerCommands(cluster: Command, host: Host): void {
       .addArgument(idArgument())
       .option('--wait', 'wait until it can')
       .addOption(timeoutOption().implies({ wait: true }))
-      .action(action(host, canStop)),
+      .action(commandAction(host, canStop)),
   );
 }
 
@@ -85,7 +85,7 @@ async function decommission(
   if (dryRun === true) {
     const planned = await brokers.planDecommission(broker, { force });
     out.result({ broker, removed: false, ...planned }, ({ notes }) =>
-      [`would decommission broker ${broker}: ${planSummary(planned)}`, ...notes].join('\n'),
+      [`would decommission broker ${broker}: ${movePlanSummary(planned)}`, ...notes].join('\n'),
     );
     return;
   }
@@ -94,7 +94,7 @@ async function decommission(
     : await brokers.planDecommission(broker, { force }).then(({ notes }) => notes, noneIfOld);
   if (warnings.length > 0) out.note(...warnings);
   const plan = await brokers.decommission(broker, { force });
-  const begun = `decommissioning broker ${broker}: ${planSummary(plan)}`;
+  const begun = `decommissioning broker ${broker}: ${movePlanSummary(plan)}`;
   if (wait === false) {
     out.result({ broker, removed: false, ...plan }, ({ notes }) => [begun, ...notes].join('\n'));
     if (!out.json) out.note(`to follow: ${watchCommand(context)}`);
@@ -102,7 +102,7 @@ async function decommission(
   }
   if (!out.json) out.note(begun, ...plan.notes.filter((note) => !warnings.includes(note)));
   out.noteCluster();
-  const tookMs = await withProgress(
+  const tookMs = await withMoveProgress(
     context,
     (more) => brokers.waitUntilRemoved(broker, more),
     timeout,

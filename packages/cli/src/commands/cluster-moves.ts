@@ -1,32 +1,32 @@
 /** `relevo cluster rebalance`, `move` and `moves`. */
 import { InvalidArgumentError, Option, type Command } from 'commander';
-import { printableCopy } from '@relevo/base/printable';
+import { escapeControlCharactersDeep } from '@relevo/base/printable';
 import type { Admin } from '@relevo/client';
 import {
-  action,
+  commandAction,
   integerBetween,
   withClusterOptions,
   type CommandContext,
-  type Host,
+  type ProcessHost,
 } from '../context.ts';
 import { CommandError, usageError } from '../exit-codes.ts';
-import { watch } from '../live-display.ts';
+import { watchUntilInterrupted } from '../live-display.ts';
 import {
-  LINE_EVERY_MS,
-  follow,
+  PROGRESS_LINE_INTERVAL_MS,
+  waitForMoves,
   throttleOf,
   timeoutOption,
   withMoveOptions,
-  withProgress,
+  withMoveProgress,
   type MoveOptions,
 } from '../moves/following.ts';
-import { movesText, planText } from '../moves/moves-view.ts';
+import { movesText, movePlanText } from '../moves/moves-view.ts';
 import { quantityBetween } from '../quantity-options.ts';
 
 const TERMINAL_EVERY_MS = 500;
 const NUMBER = integerBetween(0, 2 ** 31 - 1);
 
-export function addMoveCommands(cluster: Command, host: Host): void {
+export function addMoveCommands(cluster: Command, host: ProcessHost): void {
   withClusterOptions(
     withMoveOptions(
       cluster
@@ -40,7 +40,7 @@ export function addMoveCommands(cluster: Command, host: Host): void {
             'wait',
           ]),
         ),
-    ).action(action(host, rebalance)),
+    ).action(commandAction(host, rebalance)),
   );
   withClusterOptions(
     cluster
@@ -55,7 +55,7 @@ export function addMoveCommands(cluster: Command, host: Host): void {
       )
       .option('--wait', 'wait until nothing moves')
       .addOption(timeoutOption().implies({ wait: true }))
-      .action(action(host, moves)),
+      .action(commandAction(host, moves)),
   );
   withClusterOptions(
     withMoveOptions(
@@ -72,7 +72,7 @@ export function addMoveCommands(cluster: Command, host: Host): void {
             'cancel their moves; without partitions, all of the topic',
           ).conflicts(['replicas', 'force', 'throttle', 'wait']),
         ),
-    ).action(action(host, move)),
+    ).action(commandAction(host, move)),
   );
 }
 
@@ -100,8 +100,9 @@ async function rebalance(
     );
   }
   const plan = await admin.moves.rebalance({ execute, ...throttleOf(options) });
-  out.result({ ...plan, executed: execute }, (shown) => planText(shown, out.style));
-  if (execute && (plan.moves.length > 0 || wait === true)) await follow(context, admin, options);
+  out.result({ ...plan, executed: execute }, (shown) => movePlanText(shown, out.style));
+  if (execute && (plan.moves.length > 0 || wait === true))
+    await waitForMoves(context, admin, options);
   else if (plan.moves.length > 0 && !out.json) out.note('this is a plan; --execute starts it');
 }
 
@@ -121,20 +122,26 @@ async function moves(
   const { out } = context;
   const look = async (): Promise<string> => {
     const listed = await admin.moves.list({ topics });
-    return out.json ? JSON.stringify(listed) : movesText(printableCopy(listed), out.style);
+    return out.json
+      ? JSON.stringify(listed)
+      : movesText(escapeControlCharactersDeep(listed), out.style);
   };
   if (options.watch === true) {
-    // List once before watching, so that a mistyped topic fails the command. `watch` keeps going
+    // List once before watching, so that a mistyped topic fails the command. `watchUntilInterrupted` keeps going
     // after errors.
     if (topics.length > 0) await look();
-    return watch(
+    return watchUntilInterrupted(
       context,
-      options.every ?? (out.terminal ? TERMINAL_EVERY_MS : LINE_EVERY_MS),
+      options.every ?? (out.terminal ? TERMINAL_EVERY_MS : PROGRESS_LINE_INTERVAL_MS),
       look,
     );
   }
   if (options.wait === true) {
-    await withProgress(context, (more) => admin.moves.wait({ ...more, topics }), options.timeout);
+    await withMoveProgress(
+      context,
+      (more) => admin.moves.wait({ ...more, topics }),
+      options.timeout,
+    );
   }
   out.line(await look());
 }
@@ -165,7 +172,7 @@ async function move(
   context.out.result({ partitions }, () =>
     numbers.map((number) => `${topic}-${number} moves to ${replicas.join(',')}`).join('\n'),
   );
-  await follow(context, admin, options, [topic]);
+  await waitForMoves(context, admin, options, [topic]);
 }
 
 /** Validates all partitions up front. Otherwise the cluster would start moving the valid ones and refuse the rest. */

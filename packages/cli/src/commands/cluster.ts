@@ -1,17 +1,22 @@
 /** `relevo cluster`: shows the status, moves leadership, removes brokers and voters. */
 import { Command, Option } from 'commander';
 import { VERSION } from '@relevo/base/version';
-import { printableCopy } from '@relevo/base/printable';
+import { escapeControlCharactersDeep } from '@relevo/base/printable';
 import type { Admin, DescribedCluster } from '@relevo/client';
 import { MetadataService, getNodeRequest } from '@relevo/rpc/gen/client/metadata';
 import { clusterProblems } from '../cluster-problems.ts';
-import { clusterText, type Nodes } from '../cluster-view.ts';
-import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
+import { clusterText, type NodeDescriptions } from '../cluster-view.ts';
+import {
+  commandAction,
+  withClusterOptions,
+  type CommandContext,
+  type ProcessHost,
+} from '../context.ts';
 import { askEachBroker } from '../each-broker.ts';
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
-import { watch } from '../live-display.ts';
-import { askActivity, type MoveActivity } from '../moves/activity.ts';
-import { table } from '../output.ts';
+import { watchUntilInterrupted } from '../live-display.ts';
+import { fetchMoveActivity, type MoveActivity } from '../moves/activity.ts';
+import { formatTable } from '../output.ts';
 import { plural } from '../units.ts';
 import { quantityBetween } from '../quantity-options.ts';
 import { addBrokerCommands, idArgument } from './cluster-brokers.ts';
@@ -21,7 +26,7 @@ const WATCH_EVERY_MS = 500;
 /** How long `cluster status` waits for the list of reassignments and the balancer's plan. */
 const ACTIVITY_MS = 2000;
 
-export function clusterCommand(host: Host): Command {
+export function clusterCommand(host: ProcessHost): Command {
   const cluster = new Command('cluster').description(
     'Show the cluster, move replicas and leadership, remove brokers and voters.',
   );
@@ -40,7 +45,7 @@ export function clusterCommand(host: Host): Command {
         quantityBetween(50, 3_600_000, 'ms'),
         WATCH_EVERY_MS,
       )
-      .action(action(host, status)),
+      .action(commandAction(host, status)),
   );
   addMoveCommands(cluster, host);
   addBrokerCommands(cluster, host);
@@ -48,7 +53,7 @@ export function clusterCommand(host: Host): Command {
     cluster
       .command('elect-preferred [topic]')
       .description('move leadership to the preferred replicas, if they are in sync')
-      .action(action(host, electPreferred)),
+      .action(commandAction(host, electPreferred)),
   );
   withClusterOptions(
     cluster
@@ -57,21 +62,21 @@ export function clusterCommand(host: Host): Command {
       .description(
         'forget a stopped broker without replicas; if it starts again, it registers again',
       )
-      .action(action(host, removeBroker)),
+      .action(commandAction(host, removeBroker)),
   );
   withClusterOptions(
     cluster
       .command('add-voter')
       .addArgument(idArgument('a running node with the role controller'))
       .description('give a node a vote in the quorum')
-      .action(action(host, addVoter)),
+      .action(commandAction(host, addVoter)),
   );
   withClusterOptions(
     cluster
       .command('remove-voter')
       .addArgument(idArgument())
       .description('take the vote in the quorum from a node, until add-voter gives it back')
-      .action(action(host, removeVoter)),
+      .action(commandAction(host, removeVoter)),
   );
   return cluster;
 }
@@ -85,9 +90,16 @@ async function status(
   const show = ({ cluster, nodes, activity }: Status): string =>
     out.json
       ? JSON.stringify(clusterJson({ cluster, nodes, activity }))
-      : clusterText(printableCopy(cluster), nodes, printableCopy(activity), out.style);
+      : clusterText(
+          escapeControlCharactersDeep(cluster),
+          nodes,
+          escapeControlCharactersDeep(activity),
+          out.style,
+        );
   if (options.watch === true) {
-    await watch(context, options.every, async () => show(await askStatus(context, admin)));
+    await watchUntilInterrupted(context, options.every, async () =>
+      show(await askStatus(context, admin)),
+    );
     return EXIT.ok;
   }
   const found = await askStatus(context, admin);
@@ -99,7 +111,7 @@ async function status(
 
 interface Status {
   readonly cluster: DescribedCluster;
-  readonly nodes: Nodes;
+  readonly nodes: NodeDescriptions;
   readonly activity: MoveActivity;
 }
 
@@ -109,7 +121,7 @@ async function askStatus(context: CommandContext, admin: Admin): Promise<Status>
   const ask = { list: () => admin.moves.list(briefly), plan: () => admin.moves.rebalance(briefly) };
   const [nodes, activity] = await Promise.all([
     askBrokers(context, cluster),
-    cluster.controllerId < 0 ? {} : askActivity(ask),
+    cluster.controllerId < 0 ? {} : fetchMoveActivity(ask),
   ]);
   return { cluster, nodes, activity };
 }
@@ -131,7 +143,10 @@ const clusterJson = ({ cluster, nodes, activity }: Status): object => ({
   problems: clusterProblems(cluster, nodes),
 });
 
-async function askBrokers(context: CommandContext, { brokers }: DescribedCluster): Promise<Nodes> {
+async function askBrokers(
+  context: CommandContext,
+  { brokers }: DescribedCluster,
+): Promise<NodeDescriptions> {
   const serving = brokers.filter(({ fenced }) => !fenced).toSorted((a, b) => a.id - b.id);
   const answers = await askEachBroker(context, serving, MetadataService.getNode, getNodeRequest());
   return new Map(answers.flatMap(({ id, answer }) => (answer === undefined ? [] : [[id, answer]])));
@@ -151,7 +166,7 @@ async function electPreferred(
   context.out.result(outcome, () =>
     results.length === 0
       ? 'every partition is already led by its preferred leader'
-      : table(
+      : formatTable(
           ['topic', 'partition', 'leader', 'outcome'],
           results.map(({ topic: name, partition, leader, error }) => [
             name,

@@ -1,35 +1,35 @@
 /** `relevo completion`: prints the script that completes commands, options and topics in a shell. */
 import { Argument, Command } from 'commander';
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import type { Admin } from '@relevo/client';
-import { complete, type Suggestions } from '../completion/complete.ts';
-import { SCRIPTS } from '../completion/scripts.ts';
-import { bootstrapFrom, type Host } from '../context.ts';
+import { completeCommandLine, type Suggestions } from '../completion/complete.ts';
+import { COMPLETION_SCRIPTS } from '../completion/scripts.ts';
+import { bootstrapFrom, type ProcessHost } from '../context.ts';
 import { readProfiles } from '../profiles.ts';
 import { securityFrom } from '../security/credentials.ts';
 
 /** Lookups for tab completion time out quickly, because the user is waiting at the prompt. */
 const WITHIN = { timeoutMs: 1000 };
 
-export const completionCommand = (host: Host): Command =>
+export const completionCommand = (host: ProcessHost): Command =>
   new Command('completion')
     .description(
       'Print the script that completes commands, options, topics and profiles with the Tab key. To load it ' +
         'in this shell: source <(relevo completion bash), the same for zsh, or relevo completion fish | source. ' +
         'The comment at the top of the script says how to load it in every new shell.',
     )
-    .addArgument(new Argument('<shell>', 'your shell').choices(Object.keys(SCRIPTS)))
+    .addArgument(new Argument('<shell>', 'your shell').choices(Object.keys(COMPLETION_SCRIPTS)))
     .action((shell: string) => {
-      host.stdout.write(SCRIPTS[shell] ?? '');
+      host.stdout.write(COMPLETION_SCRIPTS[shell] ?? '');
     });
 
 /** Prints the suggestions that a shell's completion script asks for. `program` loads one command's module. */
 export async function printSuggestions(
-  host: Host,
+  host: ProcessHost,
   typed: readonly string[],
   program: (name: string | undefined) => Promise<Command>,
 ): Promise<void> {
-  const found = await complete(typed, {
+  const found = await completeCommandLine(typed, {
     program,
     topics: (given) =>
       fromCluster(host, given, async (admin) =>
@@ -65,13 +65,13 @@ const linesOf = (found: Suggestions): string =>
     ? ':files\n'
     : found
         // Skip names with control characters: they are unsafe to print, and wrong if escaped.
-        .filter(({ value }) => printable(value) === value)
+        .filter(({ value }) => escapeControlCharacters(value) === value)
         .map(({ value, description }) => `${value}\t${description}\n`)
         .join('');
 
 /** Fetches names to suggest from the cluster. Returns none if anything fails. */
 async function fromCluster(
-  host: Host,
+  host: ProcessHost,
   given: ReadonlyMap<string, string>,
   names: (admin: Admin) => Promise<readonly string[]>,
 ): Promise<readonly string[]> {

@@ -1,11 +1,11 @@
 /** `relevo config`: shows and changes the settings of running brokers. */
 import { Command } from 'commander';
 import type { BrokerSetting } from '@relevo/client';
-import { action, integerBetween, withClusterOptions } from '../context.ts';
-import type { CommandContext, Host } from '../context.ts';
+import { commandAction, integerBetween, withClusterOptions } from '../context.ts';
+import type { CommandContext, ProcessHost } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
-import { table } from '../output.ts';
-import { applyAndWarn } from '../retention-warnings.ts';
+import { formatTable } from '../output.ts';
+import { applyWithRetentionWarnings } from '../retention-warnings.ts';
 import type { Settings } from '../setting-options.ts';
 import type { Style } from '../style.ts';
 
@@ -15,7 +15,7 @@ interface Options {
   readonly dryRun?: boolean;
 }
 
-export function configCommand(host: Host): Command {
+export function configCommand(host: ProcessHost): Command {
   const config = new Command('config').description(
     "Show and change the settings of running brokers. A broker's own value wins over the cluster's, which wins " +
       "over the broker's file.",
@@ -33,13 +33,13 @@ export function configCommand(host: Host): Command {
     );
   command('get [names...]', 'values, and where they come from')
     .option('--all', 'also the settings that need a restart')
-    .action(action(host, get));
+    .action(commandAction(host, get));
   command('set <name=value...>', 'change settings, for example log.retention.ms=3d')
     .option('--dry-run', 'only check the change')
-    .action(action(host, set));
+    .action(commandAction(host, set));
   command('unset <names...>', 'remove values, so that the next source counts')
     .option('--dry-run', 'only check the change')
-    .action(action(host, unset));
+    .action(commandAction(host, unset));
   return config;
 }
 
@@ -82,7 +82,7 @@ async function change(
   { broker, dryRun = false }: Options,
 ): Promise<void> {
   const { admin } = await context.connect();
-  await applyAndWarn(context, {
+  await applyWithRetentionWarnings(context, {
     set: wanted.set ?? {},
     unset: wanted.unset ?? [],
     read: async () =>
@@ -109,7 +109,7 @@ async function change(
 }
 
 const settingsTable = (settings: readonly BrokerSetting[], style: Style): string =>
-  table(
+  formatTable(
     ['setting', 'value', 'source', 'note'],
     settings.map(({ name, value, source, scope, brokers, note }) => [
       name,

@@ -1,23 +1,28 @@
 /** `relevo connect`: runs and inspects the pipelines of `@relevo/connect`. */
 import { writeFile } from 'node:fs/promises';
 import { Command } from 'commander';
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import {
-  failing,
-  library,
+  rethrowAsCommandError,
+  loadConnectLibrary,
   localPipelines,
-  pipelinesOf,
+  loadPipelineFiles,
   type FileOptions,
 } from '../connect/pipelines.ts';
-import { run } from '../connect/run.ts';
-import { status } from '../connect/status.ts';
-import { action, integerBetween, withClusterOptions, withOutputOptions } from '../context.ts';
-import type { CommandContext, Host } from '../context.ts';
+import { runPipelines } from '../connect/run.ts';
+import { printPipelineStatus } from '../connect/status.ts';
+import {
+  commandAction,
+  integerBetween,
+  withClusterOptions,
+  withOutputOptions,
+} from '../context.ts';
+import type { CommandContext, ProcessHost } from '../context.ts';
 import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
 import { pathOption } from '../path-option.ts';
 import { aclCommandLine, principalOf } from '../security/rule-options.ts';
-import { shellWord } from '@relevo/base/shell-words';
-import { count } from '../units.ts';
+import { quoteForShell } from '@relevo/base/shell-words';
+import { formatCount } from '../units.ts';
 
 const HOST = [
   '--host <name>',
@@ -26,7 +31,7 @@ const HOST = [
 const COLOURS = { ok: 'green', warning: 'yellow', failed: 'red' } as const;
 const SHOWN_LENGTH_MAX = 1_000;
 
-export function connectCommand(host: Host): Command {
+export function connectCommand(host: ProcessHost): Command {
   const connect = new Command('connect').description(
     'Copy data between topics and files, databases or HTTP, as a YAML file describes it.',
   );
@@ -42,29 +47,29 @@ export function connectCommand(host: Host): Command {
       'files-in, postgres-in, mongodb-in, files-out, s3-out, hdfs-out, postgres-out, mongodb-out, cassandra-out or http-out',
     )
     .argument('[file]', 'default: KIND.yaml')
-    .action(action(host, init));
+    .action(commandAction(host, init));
   withFile('check', 'test settings, connections and rights, and show a sample. Writes nothing')
     .option(...HOST)
     .option('--sample <n>', 'how many records to read (default: 3)', integerBetween(0, 1_000))
-    .action(action(host, check));
+    .action(commandAction(host, check));
   withFile('run', 'run the pipelines until Ctrl-C. Several workers share the work')
     .option(...HOST)
     .option(
       '--http <[host:]port>',
       'serve /healthz, /readyz and /metrics there (RELEVO_CONNECT_HTTP)',
     )
-    .action(action(host, run));
+    .action(commandAction(host, runPipelines));
   connect
     .command('status')
     .description(
       'show position, lag and last error; exit code 1 if a pipeline is stalled, retrying, failed or lost',
     )
     .argument('[pipeline]', 'a name, or a YAML file (default: all)')
-    .action(action(host, status));
+    .action(commandAction(host, printPipelineStatus));
   withFile(
     'verify',
     'compare tables or written files with their topics; exit code 1 if they differ',
-  ).action(action(host, verify));
+  ).action(commandAction(host, verify));
   withFile(
     'reset',
     'delete the positions of a stopped pipeline. Only shows what would be deleted, unless --execute is given',
@@ -74,7 +79,7 @@ export function connectCommand(host: Host): Command {
       '--drop-unrecorded',
       'also delete a replication slot or offsets that this cluster has no record of. Another cluster may need them',
     )
-    .action(action(host, reset));
+    .action(commandAction(host, reset));
   connect.commands.slice(1).forEach(withClusterOptions);
   return connect;
 }
@@ -84,18 +89,25 @@ async function init(
   kind: string,
   file = `${kind}.yaml`,
 ): Promise<void> {
-  const text = await (await library()).pipelineTemplate(kind).catch(failing(EXIT.usage));
+  const text = await (
+    await loadConnectLibrary()
+  )
+    .pipelineTemplate(kind)
+    .catch(rethrowAsCommandError(EXIT.usage));
   await writeFile(pathOption(file, host.env), text, { flag: 'wx' }).catch(
     (error: NodeJS.ErrnoException) => {
       if (error.code !== 'EEXIST') throw error;
       throw new CommandError(
-        printable(`${file} exists; name another file: relevo connect init ${kind} FILE`),
+        escapeControlCharacters(
+          `${file} exists; name another file: relevo connect init ${kind} FILE`,
+        ),
       );
     },
   );
   out.result(
     { kind, file },
-    (shown) => `wrote ${shown.file}; edit it, then run: relevo connect check ${shellWord(file)}`,
+    (shown) =>
+      `wrote ${shown.file}; edit it, then run: relevo connect check ${quoteForShell(file)}`,
   );
 }
 
@@ -105,7 +117,7 @@ async function check(
   options: FileOptions & { sample?: number },
 ): Promise<ExitCode> {
   const { out } = context;
-  const { checkPipeline } = await library();
+  const { checkPipeline } = await loadConnectLibrary();
   const all = [];
   for (const pipeline of await localPipelines(context, file, options)) {
     const checked = await checkPipeline(await context.connect(), pipeline, options);
@@ -140,8 +152,8 @@ async function verify(
   file: string,
   options: FileOptions,
 ): Promise<ExitCode> {
-  const { verifyPipeline } = await library();
-  const pipelines = await pipelinesOf(context, file, options);
+  const { verifyPipeline } = await loadConnectLibrary();
+  const pipelines = await loadPipelineFiles(context, file, options);
   const hasComparison = pipelines.some(({ connector }) => connector.verify !== undefined);
   const all = [];
   for (const pipeline of pipelines) {
@@ -149,14 +161,16 @@ async function verify(
       pipeline.logger.info('left out, because its kind has no comparison');
       continue;
     }
-    const verdict = await verifyPipeline(await context.connect(), pipeline).catch(failing());
+    const verdict = await verifyPipeline(await context.connect(), pipeline).catch(
+      rethrowAsCommandError(),
+    );
     all.push({ id: pipeline.id, ...verdict });
   }
   context.out.result(all, (shown) =>
     shown
       .flatMap(({ id, counts, differences }) => [
         `${id}: ${Object.entries(counts)
-          .map(([kind, amount]) => `${count(amount)} ${kind}`)
+          .map(([kind, amount]) => `${formatCount(amount)} ${kind}`)
           .join(', ')}`,
         ...differences.map(({ kind, what }) => `  ${kind.padEnd(9)}  ${what}`),
       ])
@@ -171,13 +185,15 @@ async function reset(
   options: FileOptions & { execute?: boolean; dropUnrecorded?: boolean },
 ): Promise<void> {
   const { out } = context;
-  const { resetPipeline } = await library();
-  const all = await pipelinesOf(context, file, options);
+  const { resetPipeline } = await loadConnectLibrary();
+  const all = await loadPipelineFiles(context, file, options);
   const [pipeline] = all;
   if (pipeline === undefined || all.length > 1)
     throw usageError(`choose one with --pipeline: ${all.map(({ id }) => id).join(', ')}`);
   const executed = options.execute === true;
-  const deletes = await resetPipeline(await context.connect(), pipeline, options).catch(failing());
+  const deletes = await resetPipeline(await context.connect(), pipeline, options).catch(
+    rethrowAsCommandError(),
+  );
   const start =
     pipeline.direction === 'sink' ? `at the ${pipeline.from} records` : 'like its first';
   out.result({ id: pipeline.id, executed, deletes }, (shown) =>

@@ -5,24 +5,24 @@ import { narrowToLast } from '../consume/last-records.ts';
 import { printJobs } from '../consume/jobs.ts';
 import { NewestRecords } from '../consume/newest.ts';
 import {
-  blockedText,
+  openTransactionWarning,
   checkPositions,
-  rangesOf,
-  type Range,
-  type Wanted,
+  offsetRangesOf,
+  type OffsetRange,
+  type ConsumeSelection,
 } from '../consume/ranges.ts';
 import { RecordWriter, type RawRecord } from '../consume/record-writer.ts';
 import {
-  action,
+  commandAction,
   integerBetween,
   withClusterOptions,
   type CommandContext,
-  type Host,
+  type ProcessHost,
 } from '../context.ts';
 import { parsePosition } from '../position.ts';
 import { RecordDecoder, withDecodeOptions, type DecodeOptions } from '../record-decoder.ts';
 import { compileFormat } from '../record-format.ts';
-import { noteMoment } from '../time.ts';
+import { noteParsedTime } from '../time.ts';
 import { durationText, plural } from '../units.ts';
 
 const DEFAULT_FORMAT = '%v\\n';
@@ -43,7 +43,7 @@ interface ConsumeOptions extends DecodeOptions {
   readonly format?: string;
 }
 
-export function consumeCommand(host: Host): Command {
+export function consumeCommand(host: ProcessHost): Command {
   return withClusterOptions(
     withDecodeOptions(new Command('consume'))
       .description(
@@ -96,7 +96,7 @@ export function consumeCommand(host: Host): Command {
         `json, or text with %o offset %p partition %t topic %k key %v value %h headers %T time in ms ` +
           `%d date %K key size %S value size, and \\n \\t … (default: ${DEFAULT_FORMAT}; json with --json)`,
       )
-      .action(action(host, consume)),
+      .action(commandAction(host, consume)),
   );
 }
 
@@ -116,15 +116,15 @@ async function consume(
     context.out,
   );
   const nowMs = Date.now();
-  const wanted: Wanted = {
+  const wanted: ConsumeSelection = {
     topic,
     partitions: options.partition,
     from: parsePosition(options.from, nowMs),
     until: parsePosition(options.until ?? 'latest', nowMs, '--until'),
     isolation: options.isolation ?? 'read_committed',
   };
-  noteMoment(context.out, `--from ${options.from}`, wanted.from);
-  noteMoment(context.out, `--until ${options.until}`, wanted.until);
+  noteParsedTime(context.out, `--from ${options.from}`, wanted.from);
+  noteParsedTime(context.out, `--until ${options.until}`, wanted.until);
   const isMember = options.group !== undefined || options.share !== undefined;
   const isEndless = isMember && options.max === undefined;
   const relevo = await (isEndless ? context.waitForCluster() : context.connect(context.signal));
@@ -138,16 +138,16 @@ async function consume(
   } else if (options.group !== undefined)
     await share(context, relevo, wanted, writer, options.group);
   else if (options.last !== undefined) {
-    const ranges = await rangesOf(relevo.admin, wanted);
+    const ranges = await offsetRangesOf(relevo.admin, wanted);
     await writeNewest(context, read, ranges, writer, options.last);
-    const rest: Wanted = { ...wanted, from: 'latest' };
+    const rest: ConsumeSelection = { ...wanted, from: 'latest' };
     if (options.follow === true) await follow(context, relevo, rest, writer, ranges);
-    else blocked = blockedText(ranges);
+    else blocked = openTransactionWarning(ranges);
   } else if (options.follow === true) await follow(context, relevo, wanted, writer);
   else {
-    const ranges = await rangesOf(relevo.admin, wanted);
+    const ranges = await offsetRangesOf(relevo.admin, wanted);
     await writeAll(read(ranges), writer);
-    if (!writer.done) blocked = blockedText(ranges);
+    if (!writer.done) blocked = openTransactionWarning(ranges);
   }
   await writer.flush();
   // A signal is the normal end only of a command that waits for new records.
@@ -158,7 +158,7 @@ async function consume(
 }
 
 type Batches = AsyncIterable<readonly RawRecord[]>;
-type ReadRanges = (ranges: readonly Range[]) => Batches;
+type ReadRanges = (ranges: readonly OffsetRange[]) => Batches;
 
 async function writeAll(source: Batches, writer: RecordWriter): Promise<void> {
   if (writer.done) return;
@@ -172,7 +172,7 @@ async function writeAll(source: Batches, writer: RecordWriter): Promise<void> {
 async function writeNewest(
   context: CommandContext,
   read: ReadRanges,
-  ranges: readonly Range[],
+  ranges: readonly OffsetRange[],
   writer: RecordWriter,
   count: number,
 ): Promise<void> {
@@ -189,7 +189,7 @@ async function writeNewest(
 async function* readRanges(
   context: CommandContext,
   relevo: Relevo,
-  ranges: readonly Range[],
+  ranges: readonly OffsetRange[],
   isolation: Isolation,
 ): Batches {
   const partitions = ranges
@@ -214,9 +214,9 @@ async function* readRanges(
 async function follow(
   context: CommandContext,
   relevo: Relevo,
-  { topic, partitions, from, isolation }: Wanted,
+  { topic, partitions, from, isolation }: ConsumeSelection,
   writer: RecordWriter,
-  after: readonly Range[] = [],
+  after: readonly OffsetRange[] = [],
 ): Promise<void> {
   if (writer.done) return;
   const consumer = relevo.consumer({
@@ -241,7 +241,7 @@ async function follow(
 async function share(
   context: CommandContext,
   relevo: Relevo,
-  { topic, from, isolation }: Wanted,
+  { topic, from, isolation }: ConsumeSelection,
   writer: RecordWriter,
   group: string,
 ): Promise<void> {

@@ -1,10 +1,15 @@
 /** `relevo doctor`: finds out, from the client's side, why a client cannot work with a cluster. */
 import { Command, Option } from 'commander';
-import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
-import { examine } from '../doctor/examine.ts';
-import { findingsText, verdictOf } from '../doctor/findings.ts';
-import { judge } from '../doctor/judge.ts';
-import { hostAndPort } from '../doctor/reach.ts';
+import {
+  commandAction,
+  withClusterOptions,
+  type CommandContext,
+  type ProcessHost,
+} from '../context.ts';
+import { collectFacts } from '../doctor/examine.ts';
+import { findingsText, overallStatus } from '../doctor/findings.ts';
+import { runChecks } from '../doctor/judge.ts';
+import { parseHostPort } from '../doctor/reach.ts';
 import { EXIT, usageError, type ExitCode } from '../exit-codes.ts';
 
 /** The most bootstrap addresses that the doctor accepts. More would add nothing, and each takes time. */
@@ -20,7 +25,7 @@ const collect = (value: string, before: readonly string[] = []): readonly string
   ...value.split(',').map((address) => address.trim()),
 ];
 
-export function doctorCommand(host: Host): Command {
+export function doctorCommand(host: ProcessHost): Command {
   return withClusterOptions(
     new Command('doctor')
       .description(
@@ -36,13 +41,13 @@ export function doctorCommand(host: Host): Command {
         const { broker } = command.opts<DoctorOptions>();
         if (broker) command.setOptionValueWithSource('bootstrap', broker.join(','), 'cli');
       })
-      .action(action(host, doctor)),
+      .action(commandAction(host, doctor)),
   );
 }
 
 async function doctor(context: CommandContext, options: DoctorOptions): Promise<ExitCode> {
   const given = [...new Set(options.broker ?? context.bootstrap)];
-  const wrong = given.find((address) => hostAndPort(address) === undefined);
+  const wrong = given.find((address) => parseHostPort(address) === undefined);
   if (wrong !== undefined) {
     throw usageError(`"${wrong}" is not a valid broker address; use --bootstrap host:port`);
   }
@@ -50,9 +55,9 @@ async function doctor(context: CommandContext, options: DoctorOptions): Promise<
     throw usageError(`${given.length} addresses were given; the maximum is ${GIVEN_MAX}`);
   }
   const security = await context.security(given);
-  const facts = await unlessStopped(examine(given, security), context.signal);
-  const findings = judge(facts);
-  const verdict = verdictOf(findings);
+  const facts = await unlessStopped(collectFacts(given, security), context.signal);
+  const findings = runChecks(facts);
+  const verdict = overallStatus(findings);
   context.out.result({ checks: findings, verdict }, ({ checks }) =>
     findingsText(checks, context.out.style),
   );

@@ -2,8 +2,8 @@
 import { readFileSync } from 'node:fs';
 import { buffer } from 'node:stream/consumers';
 import { Command } from 'commander';
-import { printable, printableCopy } from '@relevo/base/printable';
-import { savedText } from '@relevo/base/saved-text';
+import { escapeControlCharacters, escapeControlCharactersDeep } from '@relevo/base/printable';
+import { decodeTextFile } from '@relevo/base/saved-text';
 import {
   RelevoError,
   type Admin,
@@ -11,9 +11,21 @@ import {
   type ResetOffset,
   type TopicPartitions,
 } from '@relevo/client';
-import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
+import {
+  commandAction,
+  withClusterOptions,
+  type CommandContext,
+  type ProcessHost,
+} from '../context.ts';
 import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
-import { groupText, lagOf, lagsTable, nameOf, stateText, whyText } from '../group/group-view.ts';
+import {
+  groupText,
+  groupLagOf,
+  groupLagTable,
+  memberDisplayName,
+  groupStateText,
+  assignmentReasonsText,
+} from '../group/group-view.ts';
 import { csvLine, parseOffsets, type GroupOffset } from '../group/offsets-csv.ts';
 import {
   describeEach,
@@ -25,24 +37,24 @@ import {
 import { keyJson } from '../group/problem-view.ts';
 import {
   checkedReset,
-  noteTarget,
-  plannedEnds,
-  refusalOf,
+  noteResetTime,
+  plannedOffsets,
+  firstResetError,
   showReset,
   topicOption,
   withResetOptions,
 } from '../group/reset-command.ts';
-import type { Reset, ResetOptions } from '../group/reset-command.ts';
+import type { ResetResult, ResetOptions } from '../group/reset-command.ts';
 import { resetPosition } from '../group/reset-options.ts';
-import { table } from '../output.ts';
-import { brokerGaps, checkComplete, emptyText, groupLagGaps } from '../partial-answers.ts';
+import { formatTable } from '../output.ts';
+import { brokerGaps, checkComplete, emptyListText, groupLagGaps } from '../partial-answers.ts';
 import { pathOption } from '../path-option.ts';
-import { refuseMistakenTime } from '../position.ts';
-import { runSteps } from '../steps.ts';
-import { ignoring } from '../streams/application.ts';
+import { refuseTimeAsOffset } from '../position.ts';
+import { checkAndRunSteps } from '../steps.ts';
+import { ignoreErrorCode } from '../streams/application.ts';
 import { plural } from '../units.ts';
 
-export function groupCommand(host: Host): Command {
+export function groupCommand(host: ProcessHost): Command {
   const group = new Command('group').description(
     'Show consumer groups: members, assignments, committed offsets and lag. Move their offsets.',
   );
@@ -51,14 +63,14 @@ export function groupCommand(host: Host): Command {
       .command('list')
       .description('list the groups')
       .option('--state <state>', 'only groups in this state, for example Stable or Empty')
-      .action(action(host, listGroups)),
+      .action(commandAction(host, listGroups)),
   );
   withClusterOptions(
     group
       .command('describe <group...>')
       .description('show members, committed offsets and lag')
       .option('--why', 'who has each partition, since when and why; the last rebalances')
-      .action(action(host, describeGroups)),
+      .action(commandAction(host, describeGroups)),
   );
   withClusterOptions(
     withWatchOptions(
@@ -68,7 +80,7 @@ export function groupCommand(host: Host): Command {
           'show how far groups are behind, in records and in time; without names: all groups',
         )
         .option('--topic <topic>', 'only the groups that read this topic, with their lag in it'),
-    ).action(action(host, showLag)),
+    ).action(commandAction(host, showLag)),
   );
   withClusterOptions(
     withResetOptions(
@@ -77,13 +89,13 @@ export function groupCommand(host: Host): Command {
         .description(
           'move the committed offsets of a group. Only shows what would change, unless --execute is given, which needs its members stopped',
         ),
-    ).action(action(host, resetOffsets)),
+    ).action(commandAction(host, resetOffsets)),
   );
   withClusterOptions(
     group
       .command('export <group...>')
       .description('print the committed offsets as CSV: TOPIC,PARTITION,OFFSET')
-      .action(action(host, exportOffsets)),
+      .action(commandAction(host, exportOffsets)),
   );
   withClusterOptions(
     group
@@ -96,7 +108,7 @@ export function groupCommand(host: Host): Command {
         'apply the offsets to this group; needed if the file does not name one',
       )
       .option('--execute', 'move the offsets')
-      .action(action(host, importOffsets)),
+      .action(commandAction(host, importOffsets)),
   );
   withClusterOptions(
     group
@@ -108,14 +120,14 @@ export function groupCommand(host: Host): Command {
         'after',
         '\nStop the member first. Its partitions move at once: if it still runs, two\nmembers can process them until it notices. Then it joins again.',
       )
-      .action(action(host, removeMember)),
+      .action(commandAction(host, removeMember)),
   );
   withClusterOptions(
     group
       .command('delete <group...>')
       .description('delete groups without members, with their offsets')
       .addOption(topicOption())
-      .action(action(host, deleteGroups)),
+      .action(commandAction(host, deleteGroups)),
   );
   return group;
 }
@@ -130,11 +142,11 @@ async function listGroups(
   const gaps = brokerGaps(missingBrokers);
   out.result(groups, () =>
     groups.length === 0
-      ? emptyText('no groups yet; consumers with a group create them', gaps)
-      : table(
+      ? emptyListText('no groups yet; consumers with a group create them', gaps)
+      : formatTable(
           ['group', 'state', 'members', 'type', 'coordinator'],
           groups.map((group) => [
-            ...[group.group, stateText(group.state, out.style), group.members],
+            ...[group.group, groupStateText(group.state, out.style), group.members],
             ...[group.type, group.coordinator],
           ]),
           out.style,
@@ -150,9 +162,9 @@ async function describeGroups(
 ): Promise<void> {
   const { admin } = await connect();
   const groups = await describeAll(admin, names);
-  const show = why === true ? whyText : groupText;
+  const show = why === true ? assignmentReasonsText : groupText;
   out.result(groups.map(groupJson), () =>
-    printableCopy(groups)
+    escapeControlCharactersDeep(groups)
       .map((group) => show(group, Date.now(), out.style))
       .join('\n\n'),
   );
@@ -191,9 +203,10 @@ async function showLag(
       return partitions.length === 0 ? [] : { ...group, partitions };
     });
     const gaps = [...brokerGaps(listed?.missingBrokers ?? []), ...groupLagGaps(groups)];
-    const lags = groups.map(lagOf);
+    const lags = groups.map(groupLagOf);
     if (out.json) return { text: JSON.stringify(lags), gaps };
-    const text = lags.length === 0 ? emptyText('no groups yet', gaps) : lagsTable(lags, out.style);
+    const text =
+      lags.length === 0 ? emptyListText('no groups yet', gaps) : groupLagTable(lags, out.style);
     return { text, gaps };
   };
   await showOrWatch(context, options, look);
@@ -205,7 +218,7 @@ async function resetOffsets(
   { topic: topics = [], execute = false, ...target }: ResetOptions,
 ): Promise<ExitCode> {
   const to = resetPosition(target, Date.now());
-  noteTarget(out, target, to);
+  noteResetTime(out, target, to);
   const { admin } = await connect();
   const offsets = await checkedReset({ group, to, topics, execute }, (request) =>
     admin.resetGroupOffsets(request),
@@ -239,7 +252,7 @@ async function importOffsets(
   { group, execute = false }: { group?: string; execute?: boolean },
 ): Promise<ExitCode> {
   const bytes = file === '-' ? await buffer(host.stdin) : readFileSync(pathOption(file, host.env));
-  const lines = parseOffsets(savedText(bytes));
+  const lines = parseOffsets(decodeTextFile(bytes));
   const isNamed = lines.some((line) => line.group !== undefined);
   const byGroup = offsetsByGroup(lines, isNamed && isFromProfile('group') ? undefined : group);
   if (byGroup.size === 0 && !out.json) {
@@ -247,21 +260,21 @@ async function importOffsets(
     return EXIT.ok;
   }
   const { admin } = await connect();
-  const plans: (Reset & { readonly wanted: readonly GroupOffset[] })[] = [];
+  const plans: (ResetResult & { readonly wanted: readonly GroupOffset[] })[] = [];
   for (const [name, wanted] of byGroup) {
     const offsets = await admin.resetGroupOffsets({ group: name, to: { offsets: wanted } });
     await checkImportedTimes(wanted, offsets);
     plans.push({ group: name, wanted, offsets });
   }
   if (!execute) return showReset(out, plans, false);
-  const resets: Reset[] = [];
-  await runSteps(
+  const resets: ResetResult[] = [];
+  await checkAndRunSteps(
     plans.map(({ group: name, wanted, offsets }) => ({
       target: `group ${name}`,
       check: async () => {
-        const refusal = refusalOf(offsets);
+        const refusal = firstResetError(offsets);
         if (refusal !== undefined) throw refusal;
-        await checkStopped(admin, name).catch(ignoring('GROUP_ID_NOT_FOUND'));
+        await checkStopped(admin, name).catch(ignoreErrorCode('GROUP_ID_NOT_FOUND'));
       },
       run: async () => {
         const request = { group: name, to: { offsets: wanted }, execute };
@@ -277,9 +290,9 @@ async function checkImportedTimes(
   plan: readonly ResetOffset[],
 ): Promise<void> {
   for (const { topic, partition, offset } of wanted) {
-    await refuseMistakenTime(
+    await refuseTimeAsOffset(
       offset,
-      () => plannedEnds(plan.filter((at) => at.topic === topic && at.partition === partition)),
+      () => plannedOffsets(plan.filter((at) => at.topic === topic && at.partition === partition)),
       (time) => `a file takes no times: reset the offsets of ${topic} with --to ${time}`,
     );
   }
@@ -337,17 +350,17 @@ async function removeMember(
   );
   const [found] = matching;
   if (found === undefined || matching.length > 1) {
-    const known = members.map(nameOf).join(', ') || 'none';
+    const known = members.map(memberDisplayName).join(', ') || 'none';
     const problem = found === undefined ? 'no member' : `${matching.length} members named`;
     throw new CommandError(
-      printable(`group "${group}" has ${problem} "${member}"; members: ${known}`),
+      escapeControlCharacters(`group "${group}" has ${problem} "${member}"; members: ${known}`),
     );
   }
   const { memberId, instanceId } = found;
   const which = instanceId === undefined ? { memberId } : { instanceId };
   await admin.removeGroupMember({ group, ...which });
   out.result({ group, ...which, removed: true }, () =>
-    printable(`removed ${nameOf(found)} from ${group}`),
+    escapeControlCharacters(`removed ${memberDisplayName(found)} from ${group}`),
   );
 }
 
@@ -372,7 +385,7 @@ async function deleteGroups(
       });
     }
   };
-  await runSteps(
+  await checkAndRunSteps(
     [...new Set(groups)].map((group) => ({
       target: `group ${group}`,
       check: () => checkStopped(admin, group, topics),

@@ -4,8 +4,13 @@ import { get as getWithTls } from 'node:https';
 import { text as textOf } from 'node:stream/consumers';
 import type { ConnectionOptions } from 'node:tls';
 import { Command } from 'commander';
-import { action, withOutputOptions, type CommandContext, type Host } from '../context.ts';
-import { hostAndPort } from '../doctor/reach.ts';
+import {
+  commandAction,
+  withOutputOptions,
+  type CommandContext,
+  type ProcessHost,
+} from '../context.ts';
+import { parseHostPort } from '../doctor/reach.ts';
 import { isLoopback } from '../doctor/troubles.ts';
 import { asError, CommandError, usageError } from '../exit-codes.ts';
 import { withCredentialOptions } from '../security/credential-options.ts';
@@ -28,7 +33,7 @@ interface Answer {
   readonly reason: string;
 }
 
-export function healthCommand(host: Host): Command {
+export function healthCommand(host: ProcessHost): Command {
   const command = withOutputOptions(
     new Command('health')
       .description(
@@ -41,7 +46,7 @@ export function healthCommand(host: Host): Command {
         `HTTP listener of the broker (default: RELEVO_LISTENER_HTTP, else ${DEFAULT_HTTP})`,
       )
       .option('--live', 'only check that it is alive (/healthz)')
-      .action(action(host, health)),
+      .action(commandAction(host, health)),
   );
   return withCredentialOptions(command);
 }
@@ -56,7 +61,7 @@ async function health(context: CommandContext, options: HealthOptions): Promise<
   } = context;
   // A local broker's certificate may not name the loopback address, so it is verified only with
   // --ca.
-  const isHere = options.http === undefined || isLoopback(hostAndPort(address)?.host ?? '');
+  const isHere = options.http === undefined || isLoopback(parseHostPort(address)?.host ?? '');
   const askWithTls = (): Promise<Answer> =>
     ask(`https://${address}${path}`, signal, {
       ...tlsFrom([given, ...credentialVariables(env)], env),
@@ -77,7 +82,7 @@ async function health(context: CommandContext, options: HealthOptions): Promise<
 function addressOf(context: CommandContext, options: HealthOptions): string {
   const { RELEVO_LISTENER_ANY: any, RELEVO_LISTENER_HTTP: http } = context.host.env;
   const configured = options.http ?? (any === 'none' ? undefined : any) ?? http ?? DEFAULT_HTTP;
-  if (hostAndPort(configured) === undefined) {
+  if (parseHostPort(configured) === undefined) {
     throw usageError(
       `"${configured}" is not a valid HTTP address of a broker; set --http (or RELEVO_LISTENER_HTTP) to ` +
         `host:port, for example ${DEFAULT_HTTP}`,

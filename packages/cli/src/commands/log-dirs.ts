@@ -4,7 +4,7 @@ import type { DescribeLogDirsResponse } from '@relevo/rpc/gen/client/admin';
 import type { CommandContext } from '../context.ts';
 import { askEachBroker, type BrokerAnswer } from '../each-broker.ts';
 import { EXIT, type ExitCode } from '../exit-codes.ts';
-import { table } from '../output.ts';
+import { formatTable } from '../output.ts';
 import type { Style } from '../style.ts';
 import { bytesText, plural } from '../units.ts';
 
@@ -28,7 +28,7 @@ interface PartitionSizes {
 type Answer = BrokerAnswer<DescribeLogDirsResponse>;
 
 /** Prints the log sizes of these topics on each broker. An empty list means all topics. */
-export async function logDirs(
+export async function printLogDirs(
   context: CommandContext,
   topics: readonly string[],
 ): Promise<ExitCode> {
@@ -98,7 +98,7 @@ function brokerJson(asked: Answer): object {
 }
 
 const brokersTable = (answers: readonly Answer[], style: Style): string =>
-  table(
+  formatTable(
     ['broker', 'replicas', 'size', 'free on disk', 'directory'],
     answers.map((asked) => {
       const { id, answer } = asked;
@@ -121,7 +121,7 @@ function whyMissing(asked: Answer): string {
 function partitionsTable(partitions: readonly PartitionSizes[], style: Style): string {
   if (partitions.length === 0) return 'no partitions';
   const shown = partitions.slice(0, PARTITIONS_SHOWN);
-  const drawn = table(
+  const drawn = formatTable(
     ['partition', 'all replicas', 'size on each broker'],
     shown.map(({ topic, partition, sizeBytes, replicas }) => [
       `${topic}-${partition}`,

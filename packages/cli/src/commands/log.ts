@@ -8,11 +8,11 @@ import { Command } from 'commander';
 import { messageOf } from '@relevo/base/errors';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk } from '@relevo/base/ports';
-import { storedAborts } from '@relevo/log/producers/aborted-files';
+import { readAbortedEntries } from '@relevo/log/producers/aborted-files';
 import { acceptLoss } from '@relevo/log/tools/accept-loss';
 import type { AcceptedLoss } from '@relevo/log/tools/accept-loss';
 import { DirectoryNames } from '@relevo/log/files/directory-names';
-import { DURABLE_LOGS_FILE, lostLogs, notedLog } from '@relevo/log/directory/durable-logs';
+import { DURABLE_LOGS_FILE, lostLogs, durableLogEntry } from '@relevo/log/directory/durable-logs';
 import { withJournal } from '@relevo/log/tools/journal-view';
 import type { JournalView } from '@relevo/log/tools/journal-view';
 import {
@@ -28,9 +28,9 @@ import { rangesText } from '@relevo/log/repair/offset-ranges';
 import { identifyPartition, isPartitionDirectory } from '@relevo/log/files/partition-directory';
 import { LogError } from '@relevo/log/files/log-error';
 import { markerOf } from '@relevo/log/segment/markers';
-import type { Marker } from '@relevo/log/segment/markers';
+import type { TransactionMarker } from '@relevo/log/segment/markers';
 import {
-  knownExtentOf,
+  requiredOffsetRangeOf,
   recordedFailure,
   reportOfLost,
   segmentBases,
@@ -45,21 +45,21 @@ import { SystemClock } from '@relevo/runtime/clock';
 import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { systemDisk } from '@relevo/runtime/windows-disk';
-import { rehearseStart } from '@relevo/server/start-rehearsal';
+import { dryRunStart } from '@relevo/server/start-rehearsal';
 import {
-  action,
+  commandAction,
   integerBetween,
   withClusterOptions,
   withOutputOptions,
   type CommandContext,
-  type Host,
+  type ProcessHost,
 } from '../context.ts';
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
-import { table } from '../output.ts';
-import { refuseMistakenTime } from '../position.ts';
-import { logDirs } from './log-dirs.ts';
+import { formatTable } from '../output.ts';
+import { refuseTimeAsOffset } from '../position.ts';
+import { printLogDirs } from './log-dirs.ts';
 import { recordJson } from '../record-json.ts';
-import { bytesText, count, plural } from '../units.ts';
+import { bytesText, formatCount, plural } from '../units.ts';
 
 /** How many directory levels are searched for logs. */
 const DEPTH_MAX = 3;
@@ -68,7 +68,7 @@ const DEPTH_MAX = 3;
 const diskPath = (path: string): string => resolve(path).replaceAll(sep, '/');
 const join = (directory: string, name: string): string => `${directory.replace(/\/$/, '')}/${name}`;
 
-export function logCommand(host: Host): Command {
+export function logCommand(host: ProcessHost): Command {
   const log = new Command('log').description(
     'Inspect or repair the logs of a data directory while no broker runs on it; "dirs" asks running brokers.',
   );
@@ -85,19 +85,19 @@ export function logCommand(host: Host): Command {
         0,
       )
       .option('-n, --max <n>', 'at most this many batches per log', integerBetween(1, 2 ** 31))
-      .action(action(host, dump)),
+      .action(commandAction(host, dump)),
   );
   withOutputOptions(
     log
       .command('verify <dir>')
       .description('check every checksum, offset, index and epoch; exit code 1 if there is damage')
-      .action(action(host, verify)),
+      .action(commandAction(host, verify)),
   );
   withClusterOptions(
     log
       .command('dirs [topic...]')
       .description('show the sizes of the logs on each running broker, largest first')
-      .action(action(host, logDirs)),
+      .action(commandAction(host, printLogDirs)),
   );
   withOutputOptions(
     log
@@ -106,7 +106,7 @@ export function logCommand(host: Host): Command {
         'make offline logs usable again; everything from the first damaged record on is deleted. ' +
           'Only if no other replica has the records',
       )
-      .action(action(host, accept)),
+      .action(commandAction(host, accept)),
   );
   return log;
 }
@@ -277,7 +277,7 @@ async function withStartFindings(
   const around = parents.filter((path) => existsSync(join(path, META_PROPERTIES_FILE)));
   const findings: Finding[] = [];
   for (const root of new Set([...roots, ...around])) {
-    for (const finding of await rehearseStart(root, isIntact, deps)) {
+    for (const finding of await dryRunStart(root, isIntact, deps)) {
       const report = reports.get(finding.path);
       if (report?.damages === 0) {
         reports.set(finding.path, {
@@ -299,8 +299,8 @@ const reportOn = ({ path, disk, lacksEntries }: FoundLog): LogReport =>
   verifyLog(
     {
       directory: path,
-      known: knownExtentOf(disk, path),
-      noted: notedLog(disk, path),
+      known: requiredOffsetRangeOf(disk, path),
+      noted: durableLogEntry(disk, path),
       failure: recordedFailure(disk, path),
       lacksEntries,
       cleanShutdown: existsSync(join(dirname(path), CLEAN_SHUTDOWN_FILE)),
@@ -326,8 +326,8 @@ function verifyText(
     nameIn(directory, report.directory),
     `${report.startOffset} to ${report.endOffset}`,
     report.segments,
-    count(report.batches),
-    count(report.records),
+    formatCount(report.batches),
+    formatCount(report.records),
     bytesText(report.bytes),
     report.latestEpoch,
     stateOf(report),
@@ -352,7 +352,7 @@ function verifyText(
   const others = reports.filter(({ isLossAccepted }) => !isLossAccepted);
   const damages = damagesIn(others, ofDirectories);
   if (others.length + damages === 0)
-    return [table(head, rows), ...findings, ...accepted].join('\n');
+    return [formatTable(head, rows), ...findings, ...accepted].join('\n');
   const damaged = [
     ...others.filter((report) => report.damages > 0).map((report) => report.directory),
     ...ofDirectories.filter(({ severity }) => severity === 'damage').map(({ path }) => path),
@@ -361,7 +361,7 @@ function verifyText(
     damages === 0
       ? `${plural(others.length, 'log')} ok`
       : `${plural(damages, 'error')} found; ${[...new Set(damaged.map(adviceFor))].join('. Also: ')}`;
-  return [table(head, rows), ...findings, ...accepted, verdict].join('\n');
+  return [formatTable(head, rows), ...findings, ...accepted, verdict].join('\n');
 }
 
 function adviceFor(path: string): string {
@@ -392,7 +392,7 @@ const findingText = ({ severity, path, position, message }: Finding): string =>
 function moreText(report: LogReport): string[] {
   const listed = report.findings.filter(({ severity }) => severity === 'damage').length;
   const more = report.damages - listed;
-  return more > 0 ? [`damage: ${report.directory}: and ${count(more)} more`] : [];
+  return more > 0 ? [`damage: ${report.directory}: and ${formatCount(more)} more`] : [];
 }
 
 const nameIn = (directory: string, path: string): string =>
@@ -414,7 +414,7 @@ async function dump(
 ): Promise<ExitCode> {
   const { out } = context;
   const { logs } = findLogs(systemDisk(), directory);
-  await refuseMistakenTime(
+  await refuseTimeAsOffset(
     options.from,
     // It is enough to know which logs reach that offset.
     () =>
@@ -428,7 +428,7 @@ async function dump(
     const log = nameIn(directory, path);
     if (!out.json) out.line(`log ${log}`);
     if (options.aborted === true) {
-      showAborted(context, log, storedAborts(disk, path), options);
+      showAborted(context, log, readAbortedEntries(disk, path), options);
       continue;
     }
     let left = options.max ?? Infinity;
@@ -449,7 +449,7 @@ async function dump(
 function showAborted(
   { out }: CommandContext,
   log: string,
-  entries: ReturnType<typeof storedAborts>,
+  entries: ReturnType<typeof readAbortedEntries>,
   { from, max = Infinity }: DumpOptions,
 ): void {
   let left = max;
@@ -464,7 +464,7 @@ function showAborted(
   }
 }
 
-const markerIn = ({ header, bytes, error }: StoredBatch): Marker | undefined =>
+const markerIn = ({ header, bytes, error }: StoredBatch): TransactionMarker | undefined =>
   error === undefined ? markerOf(header, bytes) : undefined;
 
 interface BadEnd {

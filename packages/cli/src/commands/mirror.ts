@@ -1,14 +1,19 @@
 /** `relevo mirror`: replicates topics from another Kafka or Relevo cluster, and fails over to the copies. */
 import { Command } from 'commander';
-import { printableCopy } from '@relevo/base/printable';
+import { escapeControlCharactersDeep } from '@relevo/base/printable';
 import type { MirrorStatus } from '@relevo/client';
-import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
+import {
+  commandAction,
+  withClusterOptions,
+  type CommandContext,
+  type ProcessHost,
+} from '../context.ts';
 import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
-import { watch } from '../live-display.ts';
-import { definitionFrom, patternList, withDefinitionOptions } from '../mirror/definition.ts';
+import { watchUntilInterrupted } from '../live-display.ts';
+import { mirrorDefinitionFrom, patternList, withDefinitionOptions } from '../mirror/definition.ts';
 import type { DefinitionOptions } from '../mirror/definition.ts';
 import * as view from '../mirror/mirror-view.ts';
-import { LINE_EVERY_MS, progressOn } from '../moves/following.ts';
+import { PROGRESS_LINE_INTERVAL_MS, progressReporter } from '../moves/following.ts';
 import type { Output } from '../output.ts';
 import { durationOption } from '../quantity-options.ts';
 import { suggestedCommand } from '../suggested-command.ts';
@@ -36,7 +41,7 @@ type Options = Readonly<
   readonly quietTime?: number;
 };
 
-export function mirrorCommand(host: Host): Command {
+export function mirrorCommand(host: ProcessHost): Command {
   const mirror = new Command('mirror')
     .description('Copy topics from Kafka or Relevo with their offsets, and take them over.')
     .addHelpText('after', EXAMPLES);
@@ -49,13 +54,13 @@ export function mirrorCommand(host: Host): Command {
   withDefinitionOptions(add('create', 'report what would not carry over, and start to copy'))
     .option('--dry-run', 'only report; exit code 1 if something blocks it')
     .addHelpText('after', `${PATTERNS}\n${EXAMPLES}`)
-    .action(action(host, create));
-  mirror.command('list').description('list the mirrors').action(action(host, list));
+    .action(commandAction(host, create));
+  mirror.command('list').description('list the mirrors').action(commandAction(host, list));
   add('status', 'show progress, lag and time left; exit code 1 if there is a problem')
     .option('-w, --watch', 'refresh until Ctrl-C')
-    .action(action(host, status));
+    .action(commandAction(host, status));
   addForTopics('verify', 'compare both sides; exit code 1 if records differ or are missing').action(
-    action(host, verify),
+    commandAction(host, verify),
   );
   addForTopics('promote', 'copy the rest and allow writes; only checks, unless --execute is given')
     .option('--execute', 'promote the topics; this cannot be undone')
@@ -64,38 +69,40 @@ export function mirrorCommand(host: Host): Command {
       'how long the source must stand still (default: 3s)',
       (text) => durationOption(text, '--quiet-time'),
     )
-    .action(action(host, promote));
+    .action(commandAction(host, promote));
   addForTopics(
     'failover',
     'if the source is gone: go back to the last whole moment, and allow writes',
   )
     .option('--force', 'also if the source still answers')
     .option('--as-copied', 'keep all that was copied, although groups may then skip work')
-    .action(action(host, failover));
+    .action(commandAction(host, failover));
   addForTopics(
     'switch',
     'freeze a Relevo source, and promote; only checks, unless --execute is given',
   )
     .option('--execute', 'switch; writes pause until the clients connect here')
     .option('--cancel', 'end a switch that has not finished, and thaw the source')
-    .action(action(host, switchOver));
+    .action(commandAction(host, switchOver));
   withDefinitionOptions(
     add('rejoin', 'at an old site: follow the new one; only checks, unless --execute is given'),
   )
     .option('--execute', 'save the records that only this site has, remove them, and follow')
     .addHelpText('after', PATTERNS)
-    .action(action(host, rejoin));
-  add('pause', 'stop copying; the topics stay read-only').action(action(host, toggle('pause')));
-  add('resume', 'go on copying').action(action(host, toggle('resume')));
+    .action(commandAction(host, rejoin));
+  add('pause', 'stop copying; the topics stay read-only').action(
+    commandAction(host, toggle('pause')),
+  );
+  add('resume', 'go on copying').action(commandAction(host, toggle('resume')));
   withDefinitionOptions(add('alter', 'change the given options, and keep the others'))
     .addHelpText('after', `${PATTERNS}\nA list replaces the stored one, and '' clears it.`)
-    .action(action(host, alter));
+    .action(commandAction(host, alter));
   addForTopics('resync', 'delete topics here, and copy them again', 'the stopped ones').action(
-    action(host, resync),
+    commandAction(host, resync),
   );
   add('delete', 'delete a mirror; its promoted topics stay')
     .option('--delete-topics', 'also delete its topics that are not promoted')
-    .action(action(host, remove));
+    .action(commandAction(host, remove));
   mirror.commands.forEach(withClusterOptions);
   return mirror;
 }
@@ -112,7 +119,7 @@ async function create(
   options: DefinitionOptions,
 ): Promise<void> {
   const { connect, out, host } = context;
-  const { parts, warnings } = await definitionFrom(host, options);
+  const { parts, warnings } = await mirrorDefinitionFrom(host, options);
   if (!parts.source?.bootstrap?.length) throw usageError("give the source's address with --from");
   if (!parts.options?.topics?.length) throw usageError("choose topics with --topics; '*' is all");
   const { mirrors } = (await connect()).admin;
@@ -121,7 +128,7 @@ async function create(
     ...checked,
     warnings: [...warnings, ...checked.warnings],
   };
-  if (!out.json) out.result(plan, (shown) => view.planText(shown, out.style));
+  if (!out.json) out.result(plan, (shown) => view.mirrorPlanText(shown, out.style));
   const created = options['dryRun'] !== true && plan.blockers.length === 0;
   if (created) await mirrors.create(name, parts);
   out.result({ name, ...plan, created }, () => (created ? `created mirror ${name}` : ''));
@@ -137,7 +144,7 @@ async function alter(
 ): Promise<void> {
   const { mirrors } = (await connect()).admin;
   const { definition } = await mirrors.status(name);
-  const { parts, warnings } = await definitionFrom(host, options, definition);
+  const { parts, warnings } = await mirrorDefinitionFrom(host, options, definition);
   if (!Object.values(parts).some(Boolean)) throw usageError('name what to change; see --help');
   const plan = await mirrors.alter(name, parts);
   out.result(
@@ -147,13 +154,13 @@ async function alter(
       warnings: [...warnings, ...plan.warnings],
       altered: true,
     },
-    (shown) => `${view.planText(shown, out.style)}\naltered mirror ${name}`.trimStart(),
+    (shown) => `${view.mirrorPlanText(shown, out.style)}\naltered mirror ${name}`.trimStart(),
   );
 }
 
 async function list({ connect, out }: CommandContext): Promise<void> {
   const mirrors = await (await connect()).admin.mirrors.list();
-  out.result({ mirrors }, (shown) => view.listText(shown.mirrors, out.style));
+  out.result({ mirrors }, (shown) => view.mirrorListText(shown.mirrors, out.style));
 }
 
 async function status(context: CommandContext, name: string, options: Options): Promise<ExitCode> {
@@ -161,16 +168,20 @@ async function status(context: CommandContext, name: string, options: Options): 
   const { mirrors } = (await context.connect()).admin;
   if (options.watch !== true) {
     const found = await mirrors.settledStatus(name);
-    out.result(found, (shown) => view.statusText(shown, out.style));
-    return view.problemsOf(found).length > 0 ? EXIT.failed : EXIT.ok;
+    out.result(found, (shown) => view.mirrorStatusText(shown, out.style));
+    return view.mirrorProblemsOf(found).length > 0 ? EXIT.failed : EXIT.ok;
   }
-  // Fail now if the mirror is unknown or access is denied. `watch` below would retry forever.
+  // Fail now if the mirror is unknown or access is denied. `watchUntilInterrupted` below would retry forever.
   await mirrors.status(name);
-  await watch(context, out.terminal || out.json ? 1000 : LINE_EVERY_MS, async () => {
-    const now = await mirrors.status(name, { signal: context.signal });
-    if (out.json) return JSON.stringify(now);
-    return view.statusText(printableCopy(now), out.style, WATCHED_ROWS_MAX);
-  });
+  await watchUntilInterrupted(
+    context,
+    out.terminal || out.json ? 1000 : PROGRESS_LINE_INTERVAL_MS,
+    async () => {
+      const now = await mirrors.status(name, { signal: context.signal });
+      if (out.json) return JSON.stringify(now);
+      return view.mirrorStatusText(escapeControlCharactersDeep(now), out.style, WATCHED_ROWS_MAX);
+    },
+  );
   return EXIT.ok;
 }
 
@@ -180,7 +191,7 @@ async function verify(
   { topics = [] }: Options,
 ): Promise<ExitCode> {
   const { mirrors } = (await connect()).admin;
-  const show = progressOn(out);
+  const show = progressReporter(out);
   const partitions = await mirrors.verify(name, {
     topics,
     onProgress: ({ topic, partition, startOffset, endOffset, offset }) =>
@@ -190,7 +201,7 @@ async function verify(
   const equal = partitions.every(({ difference }) => difference === '');
   const behind = partitions.some(({ lag }) => lag > 0);
   out.result({ name, equal, behind, partitions }, (all) =>
-    view.verdictText(all.partitions, out.style),
+    view.mirrorVerdictText(all.partitions, out.style),
   );
   return equal ? EXIT.ok : EXIT.failed;
 }
@@ -204,7 +215,9 @@ async function promote(
   if (!out.json) out.progress('checking that the source stands still…');
   const plan = await mirrors.promote(name, { topics, execute, quietMs, onProgress: waiting(out) });
   if (!out.json) out.progressDone();
-  out.result({ name, ...plan, executed: execute }, (shown) => view.planText(shown, out.style));
+  out.result({ name, ...plan, executed: execute }, (shown) =>
+    view.mirrorPlanText(shown, out.style),
+  );
   if (plan.blockers.length > 0)
     throw new CommandError('the promotion is blocked; nothing was changed');
   if (!out.json)
@@ -225,7 +238,7 @@ async function switchOver(
   if (!out.json) out.progressDone();
   const counted = plural(plan.topics.length, 'topic');
   out.result({ name, ...plan, executed: execute && !cancel, cancelled: cancel }, (shown) =>
-    cancel ? `thawed ${counted} at the source` : view.planText(shown, out.style),
+    cancel ? `thawed ${counted} at the source` : view.mirrorPlanText(shown, out.style),
   );
   if (plan.blockers.length > 0)
     throw new CommandError('the switch is blocked; nothing was changed');
@@ -247,7 +260,7 @@ async function rejoin(
   const { connect, out, host } = context;
   const { mirrors } = (await connect()).admin;
   const stored = (await mirrors.list()).find((one) => one.name === name)?.definition;
-  const { parts, warnings } = await definitionFrom(host, options, stored);
+  const { parts, warnings } = await mirrorDefinitionFrom(host, options, stored);
   if (!stored && !parts.source?.bootstrap?.length)
     throw usageError("give the new site's address with --from");
   if (!stored && !parts.options?.topics?.length)
@@ -258,7 +271,7 @@ async function rejoin(
     onProgress: waiting(out, 'mirroring'),
   });
   if (!out.json) out.progressDone();
-  const saved = execute ? view.savedOf((await mirrors.status(name)).topics) : [];
+  const saved = execute ? view.savedRecordsOf((await mirrors.status(name)).topics) : [];
   out.result(
     {
       name,
@@ -267,7 +280,8 @@ async function rejoin(
       executed: execute,
       saved,
     },
-    (shown) => [view.planText(shown, out.style), ...shown.saved.map(view.savedText)].join('\n'),
+    (shown) =>
+      [view.mirrorPlanText(shown, out.style), ...shown.saved.map(view.savedRecordsText)].join('\n'),
   );
   if (plan.blockers.length > 0)
     throw new CommandError('the rejoin is blocked; nothing was changed');
@@ -322,11 +336,11 @@ async function remove(
 }
 
 function waiting(out: Output, goal = 'promoted'): (status: MirrorStatus) => void {
-  const show = progressOn(out);
+  const show = progressReporter(out);
   return (now) => {
     const done = now.topics.filter(({ state }) => state === goal).length;
     const text = `${done} of ${plural(now.topics.length, 'topic')} ${goal}; Ctrl-C ends only the wait`;
-    show(done / (now.topics.length || 1), text, view.problemsOf(now)[0]);
+    show(done / (now.topics.length || 1), text, view.mirrorProblemsOf(now)[0]);
   };
 }
 

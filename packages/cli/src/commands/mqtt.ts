@@ -4,23 +4,23 @@ import type { MqttClient, MqttClientDetails } from '@relevo/client';
 import {
   MQTT_PAGE_DEFAULT,
   MQTT_PAGE_MAX,
-  originText,
+  clientOriginText,
   totalLag,
 } from '@relevo/domain/mqtt-clients';
 import { Command } from 'commander';
 import {
-  action,
+  commandAction,
   integerBetween,
   withClusterOptions,
   type CommandContext,
-  type Host,
+  type ProcessHost,
 } from '../context.ts';
-import { table } from '../output.ts';
+import { formatTable } from '../output.ts';
 import { checkComplete, lagGaps } from '../partial-answers.ts';
 import type { Style } from '../style.ts';
-import { count, durationText, plural } from '../units.ts';
+import { formatCount, durationText, plural } from '../units.ts';
 
-export function mqttCommand(host: Host): Command {
+export function mqttCommand(host: ProcessHost): Command {
   const mqtt = new Command('mqtt').description(
     'Show the MQTT clients of all brokers, and delete their sessions.',
   );
@@ -35,17 +35,17 @@ export function mqttCommand(host: Host): Command {
       MQTT_PAGE_DEFAULT,
     )
     .option('--after <client-id>', 'continue a list after this client')
-    .action(action(host, list));
+    .action(commandAction(host, list));
   mqtt
     .command('describe <client-id>')
     .description('show where a client is connected, why it last left, and how far behind it is')
-    .action(action(host, describe));
+    .action(commandAction(host, describe));
   mqtt
     .command('delete <client-id>')
     .description(
       "end a client's session and connection, drop its waiting messages, and free its id",
     )
-    .action(action(host, remove));
+    .action(commandAction(host, remove));
   mqtt.commands.forEach(withClusterOptions);
   return mqtt;
 }
@@ -69,7 +69,7 @@ async function list(
     clients.length === limit && total > limit
       ? `; continue with ${shellOption('after', last.clientId)}`
       : '';
-  out.note(`${plural(total, 'client')}, ${count(connected)} connected${more}`);
+  out.note(`${plural(total, 'client')}, ${formatCount(connected)} connected${more}`);
 }
 
 async function describe({ connect, out }: CommandContext, clientId: string): Promise<void> {
@@ -84,7 +84,7 @@ async function remove({ connect, out }: CommandContext, clientId: string): Promi
 }
 
 const clientsTable = (clients: readonly MqttClient[], style: Style): string =>
-  table(
+  formatTable(
     ['client id', 'state', 'user', 'broker', 'address', 'last left'],
     clients.map((client) => [
       // One long id would widen every row; --json has it whole.
@@ -105,11 +105,11 @@ function clientText(client: MqttClientDetails, style: Style): string {
     client.clientId,
     `  state      ${client.state}`,
     `  user       ${client.user || '-'}`,
-    `  connected  ${ago(client.connectedMs)}: to broker ${client.broker}, ${originText(client)}`,
+    `  connected  ${ago(client.connectedMs)}: to broker ${client.broker}, ${clientOriginText(client)}`,
     `  last left  ${lastLeftText(client)}`,
     `  session    ends ${expirySeconds === 0 ? 'with' : `${durationText(expirySeconds * 1000)} after`} the connection`,
     `  will       ${client.will ?? '-'}`,
-    `  in flight  ${count(client.inFlight)}`,
+    `  in flight  ${formatCount(client.inFlight)}`,
     `  lag        ${lag === undefined ? 'unknown: a leader did not answer' : `${plural(lag, 'record')}, matching its filters or not`}`,
   ];
   if (missedRecords > 0)
@@ -119,7 +119,7 @@ function clientText(client: MqttClientDetails, style: Style): string {
   if (subscriptions.length > 0)
     lines.push(
       '',
-      table(
+      formatTable(
         ['subscription', 'QoS'],
         subscriptions.map(({ filter, qos }) => [filter, qos]),
         style,
@@ -128,7 +128,7 @@ function clientText(client: MqttClientDetails, style: Style): string {
   if (positions.length > 0)
     lines.push(
       '',
-      table(
+      formatTable(
         ['topic', 'partition', 'offset', 'lag'],
         positions.map((at) => [at.topic, at.partition, at.offset, at.lag]),
         style,

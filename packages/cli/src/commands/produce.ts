@@ -11,27 +11,27 @@ import { messageOf } from '@relevo/base/errors';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { REPLACED_STATES, type ReplacedState } from '@relevo/domain/record-ids';
 import {
-  action,
+  commandAction,
   integerBetween,
   withClusterOptions,
   type CommandContext,
-  type Host,
+  type ProcessHost,
 } from '../context.ts';
 import { unescapeBytes } from '../escapes.ts';
 import { CommandError, EXIT, asError, usageError, type ExitCode } from '../exit-codes.ts';
-import { InputLines, type Expected } from '../input-lines.ts';
+import { InputLines, type ExpectedInput } from '../input-lines.ts';
 import { indexOfBytes } from '../lines.ts';
 import type { Output } from '../output.ts';
 import { pathOption } from '../path-option.ts';
-import { encoded, encodersOf, withEncodeOptions } from '../record-encoder.ts';
+import { encodeLine, loadEncoders, withEncodeOptions } from '../record-encoder.ts';
 import type { EncodeOptions, Encoders } from '../record-encoder.ts';
 import { parseRecordJson } from '../record-json.ts';
 import { parseDeliverAt } from '../position.ts';
-import { Progress } from '../progress.ts';
+import { ProgressTicker } from '../progress.ts';
 import { quantityBetween } from '../quantity-options.ts';
 import { ReceiptPrinter } from '../receipt-printer.ts';
-import { isoTime, noteMoment } from '../time.ts';
-import { bytesText, count, durationText, plural } from '../units.ts';
+import { isoTime, noteParsedTime } from '../time.ts';
+import { bytesText, formatCount, durationText, plural } from '../units.ts';
 
 const PROGRESS_EVERY_MS = 250;
 const READ_CHUNK_BYTES = 256 * 1024;
@@ -63,7 +63,7 @@ interface ProduceOptions extends EncodeOptions {
   readonly receipts?: boolean;
 }
 
-export function produceCommand(host: Host): Command {
+export function produceCommand(host: ProcessHost): Command {
   return withClusterOptions(
     withEncodeOptions(new Command('produce'))
       .description(
@@ -122,7 +122,7 @@ export function produceCommand(host: Host): Command {
       )
       .option('--replace-in <queue>', 'with --job-id: cancel the job with that name in this queue')
       .option('--receipts', 'print a token for each acknowledged record, for "verify receipt"')
-      .action(action(host, produce)),
+      .action(commandAction(host, produce)),
   );
 }
 
@@ -141,7 +141,7 @@ interface KeyAndValue {
 }
 
 /** Splits a line into key and value at the first separator. */
-export function keyAndValue(
+export function splitKeyAndValue(
   line: Uint8Array,
   separator: Uint8Array | undefined,
   lineNumber: number,
@@ -162,7 +162,7 @@ async function produce(
   topic: string,
   given: ProduceOptions,
 ): Promise<ExitCode> {
-  const encoders = await encodersOf(context, topic, given);
+  const encoders = await loadEncoders(context, topic, given);
   const options = {
     ...(encoders.size > 0 && { input: 'text' as const }),
     ...given,
@@ -189,7 +189,7 @@ async function produce(
   const relevo = await context.connect(context.signal);
   // A producer waits for a missing topic to be created. If the name is a typo, fail now.
   await relevo.admin.describeTopic(topic);
-  const tally = new Tally(halt);
+  const tally = new ProduceTally(halt);
   const producer = relevo.producer({
     acks: options.acks,
     compression: options.compression,
@@ -205,7 +205,7 @@ async function produce(
   // Hide the progress line if the terminal also shows typed input or the output of --receipts.
   const isTyped = input === context.host.stdin && context.host.stdin.isTTY === true;
   const showsProgress = !isTyped && !(receipts && context.host.stdout.isTTY === true);
-  const progress = new Progress(PROGRESS_EVERY_MS, (ms) => {
+  const progress = new ProgressTicker(PROGRESS_EVERY_MS, (ms) => {
     if (showsProgress) context.out.progress(tally.progressText(ms));
   }).start();
   const splitter = new InputLines(expectedOf(options));
@@ -272,7 +272,7 @@ function withIds(parse: RecordParser, { id, jobId, replaceIn }: ProduceOptions):
 function delayed(out: Output, parse: RecordParser, when: string | undefined): RecordParser {
   if (when === undefined) return parse;
   const timeOf = parseDeliverAt(when, Date.now());
-  noteMoment(out, `--deliver-at ${when}`, { timestamp: timeOf(Date.now()) });
+  noteParsedTime(out, `--deliver-at ${when}`, { timestamp: timeOf(Date.now()) });
   return (line, lineNumber) => {
     const record = parse(line, lineNumber);
     const timestamp = Date.now();
@@ -296,7 +296,11 @@ function recordParser(topic: string, options: ProduceOptions, encoders: Encoders
           : isBlank(line) && indexOfBytes(line, separator) < 0
       )
         ? undefined
-        : encoded({ ...common, ...keyAndValue(line, separator, lineNumber) }, encoders, lineNumber);
+        : encodeLine(
+            { ...common, ...splitKeyAndValue(line, separator, lineNumber) },
+            encoders,
+            lineNumber,
+          );
   }
   if (separator !== undefined) {
     throw usageError('--key-separator cannot be used with --format json, where "key" is a field');
@@ -305,7 +309,7 @@ function recordParser(topic: string, options: ProduceOptions, encoders: Encoders
   return (line, lineNumber) => {
     const given = parseRecordJson(line, lineNumber, toEncode);
     if (given === undefined) return undefined;
-    const record = encoded(given, encoders, lineNumber);
+    const record = encodeLine(given, encoders, lineNumber);
     const to = options.samePartitions === true ? record.partition : partition;
     return {
       topic,
@@ -321,7 +325,7 @@ function recordParser(topic: string, options: ProduceOptions, encoders: Encoders
 const isBlank = (line: Uint8Array): boolean =>
   line.every((byte) => byte === 0x20 || byte === 0x09 || byte === 0x0d);
 
-const expectedOf = ({ input, format, keySeparator }: ProduceOptions): Expected =>
+const expectedOf = ({ input, format, keySeparator }: ProduceOptions): ExpectedInput =>
   input ?? (format === 'json' || keySeparator !== undefined ? 'text' : 'either');
 
 /** Parses a small file up front, so that nothing is sent if a line is invalid. I/O errors are ignored here. */
@@ -463,7 +467,7 @@ function readFailure(
   file: string | undefined,
   cause: Error,
   { lines }: InputLines,
-  { records }: Tally,
+  { records }: ProduceTally,
 ): CommandError {
   const what = isStdin(file) ? 'stdin' : file;
   return new CommandError(
@@ -477,7 +481,7 @@ function readFailure(
 function report(
   context: CommandContext,
   { topic, receipts, id, jobId, replaceIn }: ProduceOptions & { readonly topic: string },
-  tally: Tally,
+  tally: ProduceTally,
   elapsedMs: number,
 ): ExitCode {
   const { records, repeats, cancelled, replaced, failures, error } = tally;
@@ -495,9 +499,9 @@ function report(
   };
   const summary =
     `${plural(records, 'record')} written to ${topic} in ${durationText(elapsedMs)}, ` +
-    `${count(rate)} records/s` +
+    `${formatCount(rate)} records/s` +
     (repeats === 0 ? '' : `; ${plural(repeats, 'repeat')} left out`) +
-    (cancelled === 0 ? '' : `, ${count(cancelled)} of a cancelled job`) +
+    (cancelled === 0 ? '' : `, ${formatCount(cancelled)} of a cancelled job`) +
     REPLACED_STATES.filter((state) => replaced[state] > 0)
       .map((state) => `; replaced ${plural(replaced[state], `${state} job`)}`)
       .join('');
@@ -518,7 +522,7 @@ function report(
 }
 
 /** Counts acknowledged and failed records. */
-class Tally {
+class ProduceTally {
   /** The number of acknowledged records. */
   records = 0;
   /** The number of records that an earlier send with the same id has written. `records` leaves them out. */
@@ -574,7 +578,7 @@ class Tally {
     const rate = this.records / (elapsedMs / 1000);
     return (
       `${bytesText(this.bytes)} read, ${plural(this.records, 'record')} acknowledged, ` +
-      `${count(rate)} records/s`
+      `${formatCount(rate)} records/s`
     );
   }
 }

@@ -2,23 +2,23 @@
 import { resolve } from 'node:path';
 import { Command } from 'commander';
 import { messageOf } from '@relevo/base/errors';
-import { nearest } from '@relevo/base/nearest';
+import { closestSpelling } from '@relevo/base/nearest';
 import {
-  action,
-  addressVariable,
+  commandAction,
+  bootstrapFromEnvironment,
   withOutputOptions,
   type CommandContext,
-  type Host,
+  type ProcessHost,
 } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
-import { table } from '../output.ts';
+import { formatTable } from '../output.ts';
 import { pathOption } from '../path-option.ts';
 import {
-  optionFor,
+  optionForSetting,
   profileNamed,
   profilesFile,
   readProfiles,
-  valueOf,
+  parseSettingValue,
   withoutSecrets,
   writeProfiles,
   type Profile,
@@ -27,9 +27,9 @@ import { FILE_SETTINGS, isCredentialOption } from '../security/credential-option
 import { passwordFromStdin } from '../security/secret-input.ts';
 
 /** Loads all CLI commands, so that a profile's settings can be validated against their options. */
-export type LoadTree = () => Promise<Command>;
+export type LoadCommandTree = () => Promise<Command>;
 
-export function profileCommand(host: Host, loadTree: LoadTree): Command {
+export function profileCommand(host: ProcessHost, loadTree: LoadCommandTree): Command {
   const profile = new Command('profile').description(
     'Keep the address and options of a cluster under a name. A command uses the profile given by --profile, ' +
       'RELEVO_PROFILE, or "profile use". --bootstrap and other options on the command line win. ' +
@@ -37,7 +37,7 @@ export function profileCommand(host: Host, loadTree: LoadTree): Command {
       'Its settings for TLS and logins are only used for its own addresses.',
   );
   withOutputOptions(
-    profile.command('list').description('list the profiles').action(action(host, list)),
+    profile.command('list').description('list the profiles').action(commandAction(host, list)),
   );
   withOutputOptions(
     profile
@@ -49,7 +49,7 @@ export function profileCommand(host: Host, loadTree: LoadTree): Command {
           'password=- asks for a password, or reads it from stdin',
       )
       .action(
-        action(host, (context, name: string, settings: readonly string[]) =>
+        commandAction(host, (context, name: string, settings: readonly string[]) =>
           set(context, loadTree, name, settings),
         ),
       ),
@@ -58,10 +58,13 @@ export function profileCommand(host: Host, loadTree: LoadTree): Command {
     profile
       .command('use [name]')
       .description('use this profile from now on; without a name, none')
-      .action(action(host, use)),
+      .action(commandAction(host, use)),
   );
   withOutputOptions(
-    profile.command('delete <name>').description('delete a profile').action(action(host, remove)),
+    profile
+      .command('delete <name>')
+      .description('delete a profile')
+      .action(commandAction(host, remove)),
   );
   return profile;
 }
@@ -75,7 +78,7 @@ const settingsText = (settings: Profile): string =>
     .join(' ');
 
 /** Returns a warning for each environment variable that overrides the current profile. */
-function overrides({ env }: Host, current: string | undefined): readonly string[] {
+function overrides({ env }: ProcessHost, current: string | undefined): readonly string[] {
   const { profiles } = readProfiles(env);
   const named = env['RELEVO_PROFILE'];
   const name = named ?? current;
@@ -83,7 +86,7 @@ function overrides({ env }: Host, current: string | undefined): readonly string[
   if (named !== undefined && named !== current) {
     lines.push(`RELEVO_PROFILE is set: commands use profile ${named} until you unset it`);
   }
-  const variable = addressVariable(env);
+  const variable = bootstrapFromEnvironment(env);
   const hasAddress = name !== undefined && profiles[name]?.['bootstrap'] !== undefined;
   if (variable !== undefined && hasAddress) {
     lines.push(
@@ -104,7 +107,7 @@ function list(context: CommandContext): void {
     names.length === 0
       ? 'no profiles yet; create one with: relevo profile set NAME bootstrap=HOST:PORT'
       : [
-          table(
+          formatTable(
             ['profile', '', 'bootstrap', 'options'],
             names.map((name) => [
               name,
@@ -121,7 +124,7 @@ function list(context: CommandContext): void {
 
 async function set(
   context: CommandContext,
-  loadTree: LoadTree,
+  loadTree: LoadCommandTree,
   name: string,
   changes: readonly string[],
 ): Promise<void> {
@@ -168,12 +171,12 @@ const withSubcommands = (command: Command): readonly Command[] => [
 /** Throws unless some CLI command has an option that is named `key` and accepts `value`. */
 function checkSetting(tree: Command, key: string, value: string): void {
   const commands = withSubcommands(tree);
-  const options = commands.flatMap((command) => optionFor(command, key) ?? []);
+  const options = commands.flatMap((command) => optionForSetting(command, key) ?? []);
   if (options.length === 0) {
     const names = commands.flatMap(({ options: all }) =>
       all.map(({ long }) => long?.slice(2) ?? ''),
     );
-    const near = nearest(key.slice(key.lastIndexOf('.') + 1), names);
+    const near = closestSpelling(key.slice(key.lastIndexOf('.') + 1), names);
     const hint = near === undefined ? 'use the long name of an option' : `did you mean "${near}"?`;
     throw usageError(`no command has an option for the setting "${key}"; ${hint}`);
   }
@@ -183,7 +186,7 @@ function checkSetting(tree: Command, key: string, value: string): void {
     );
   const refusals = options.flatMap((option) => {
     try {
-      valueOf(option, value);
+      parseSettingValue(option, value);
       return [];
     } catch (thrown) {
       return [messageOf(thrown)];

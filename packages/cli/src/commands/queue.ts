@@ -1,46 +1,51 @@
 /** `relevo queue`: shows queues and their jobs, and controls them. */
-import { printableCopy } from '@relevo/base/printable';
+import { escapeControlCharactersDeep } from '@relevo/base/printable';
 import { Command, Option } from 'commander';
 import { RelevoError, type Admin, type JobName, type JobReceipt } from '@relevo/client';
 import { LISTED_STATES } from '@relevo/domain/queue-headers';
 import type { ListedState } from '@relevo/domain/queue-headers';
 import { jsonWithRaw } from '@relevo/http-api/json-text';
-import { action, integerBetween, withClusterOptions } from '../context.ts';
-import type { CommandContext, Host } from '../context.ts';
+import { commandAction, integerBetween, withClusterOptions } from '../context.ts';
+import type { CommandContext, ProcessHost } from '../context.ts';
 import { EXIT, usageError } from '../exit-codes.ts';
 import type { ExitCode } from '../exit-codes.ts';
-import { stateText } from '../group/group-view.ts';
+import { groupStateText } from '../group/group-view.ts';
 import { describeEach, showOrWatch, withWatchOptions } from '../group/overview.ts';
 import type { WatchOptions } from '../group/overview.ts';
-import { checkedReset, noteTarget, showReset, withResetOptions } from '../group/reset-command.ts';
+import {
+  checkedReset,
+  noteResetTime,
+  showReset,
+  withResetOptions,
+} from '../group/reset-command.ts';
 import type { ResetOptions } from '../group/reset-command.ts';
 import { resetPosition } from '../group/reset-options.ts';
-import { table } from '../output.ts';
-import { brokerGaps, checkComplete, emptyText, lagGaps } from '../partial-answers.ts';
+import { formatTable } from '../output.ts';
+import { brokerGaps, checkComplete, emptyListText, lagGaps } from '../partial-answers.ts';
 import { withDeadLetters } from '../queue/dead-letter-count.ts';
 import type { CountedQueue } from '../queue/dead-letter-count.ts';
 import {
   jobJson,
   jobText,
   jobsTable,
-  lagOf,
+  queueLagOf,
   queueJson,
-  lagsTable,
+  queueLagTable,
   queueText,
   settingsTable,
 } from '../queue/queue-view.ts';
 import { RecordDecoder, withDecodeOptions, type DecodeOptions } from '../record-decoder.ts';
 import { recordJson } from '../record-json.ts';
-import { applyAndWarn } from '../retention-warnings.ts';
-import { collect, settingParser } from '../setting-options.ts';
+import { applyWithRetentionWarnings } from '../retention-warnings.ts';
+import { collectOptionValues, settingParser } from '../setting-options.ts';
 import type { Settings } from '../setting-options.ts';
-import { runSteps } from '../steps.ts';
-import { ignoring } from '../streams/application.ts';
+import { checkAndRunSteps } from '../steps.ts';
+import { ignoreErrorCode } from '../streams/application.ts';
 import { plural } from '../units.ts';
 
 const DAY_MS = 86_400_000;
 
-export function queueCommand(host: Host): Command {
+export function queueCommand(host: ProcessHost): Command {
   const queue = new Command('queue').description(
     'Show queues (share groups): workers, jobs and lag. Pause them, change them, and retry their dead letters.',
   );
@@ -51,13 +56,13 @@ export function queueCommand(host: Host): Command {
       .argument('[partition]', 'partition of the job', integerBetween(0, 2 ** 31 - 1))
       .argument('[offset]', 'offset of the job', integerBetween(0, Number.MAX_SAFE_INTEGER))
       .option('--job-id <name>', 'the name of the job, in place of partition and offset');
-  add('list', 'list the queues').action(action(host, listQueues));
+  add('list', 'list the queues').action(commandAction(host, listQueues));
   add('describe <queue...>', 'show workers, partitions and settings').action(
-    action(host, describeQueues),
+    commandAction(host, describeQueues),
   );
   withWatchOptions(
     add('lag [queue...]', 'show how many jobs are unfinished or dead; without names: all queues'),
-  ).action(action(host, showLag));
+  ).action(commandAction(host, showLag));
   withDecodeOptions(
     add(
       'peek <queue>',
@@ -67,22 +72,22 @@ export function queueCommand(host: Host): Command {
     .option('--topic <topic>', 'only jobs of this topic')
     .addOption(new Option('--state <state>', 'only jobs in this state').choices(LISTED_STATES))
     .option('-n, --max <n>', 'show at most this many jobs', integerBetween(1, 1000), 10)
-    .action(action(host, peek));
+    .action(commandAction(host, peek));
   addForJob('job', 'show state, progress and result of one job')
     .option(
       '--wait',
       'wait until the job is finished, at most a day; exit with 1 if it has failed or was cancelled',
     )
-    .action(action(host, showJob));
+    .action(commandAction(host, showJob));
   addForJob('cancel', 'cancel one job; exit with 1 if it had already finished').action(
-    action(host, cancelJob),
+    commandAction(host, cancelJob),
   );
   add('failed <queue>', 'list the jobs that have failed for good, with their errors, newest first')
     .option('-n, --max <n>', 'show at most this many jobs', integerBetween(1, 1000), 100)
     .option('--skip <n>', 'leave out this many of the newest', integerBetween(0, 2 ** 31 - 1), 0)
-    .action(action(host, listFailed));
+    .action(commandAction(host, listFailed));
   addForJob('retry', 'run one failed job again; a repeat makes no second copy').action(
-    action(host, retryJob),
+    commandAction(host, retryJob),
   );
   add(
     'redrive <queue>',
@@ -97,15 +102,15 @@ export function queueCommand(host: Host): Command {
     .option(
       '--to <topic>',
       'also send jobs to this topic, which the queue does not read; may be repeated',
-      collect,
+      collectOptionValues,
       [],
     )
     .option('--dry-run', 'only count the jobs')
-    .action(action(host, redrive));
+    .action(commandAction(host, redrive));
   add('pause <queue...>', 'deliver no more jobs; workers finish those that they have').action(
-    action(host, forEach('pause')),
+    commandAction(host, forEach('pause')),
   );
-  add('resume <queue...>', 'deliver jobs again').action(action(host, forEach('resume')));
+  add('resume <queue...>', 'deliver jobs again').action(commandAction(host, forEach('resume')));
   add('alter <queue>', 'change settings; the queue need not exist yet')
     .option(
       '-c, --config <key=value>',
@@ -113,16 +118,21 @@ export function queueCommand(host: Host): Command {
       settingParser('share.delivery.count.limit=3'),
       {},
     )
-    .option('--unset <key>', 'reset a setting to its default; may be repeated', collect, [])
-    .action(action(host, alter));
+    .option(
+      '--unset <key>',
+      'reset a setting to its default; may be repeated',
+      collectOptionValues,
+      [],
+    )
+    .action(commandAction(host, alter));
   withResetOptions(
     add(
       'reset <queue>',
       'move the start of a queue without workers, and forget attempts, delays and results. Only shows what would change, unless --execute is given',
     ),
-  ).action(action(host, reset));
+  ).action(commandAction(host, reset));
   add('delete <queue...>', 'delete queues without workers; their topics stay').action(
-    action(host, forEach('delete')),
+    commandAction(host, forEach('delete')),
   );
   for (const command of queue.commands) withClusterOptions(command);
   return queue;
@@ -133,13 +143,13 @@ async function listQueues({ connect, out }: CommandContext): Promise<void> {
   const gaps = brokerGaps(missingBrokers);
   const rows = groups.map(({ group, state, members }) => [
     group,
-    stateText(state, out.style),
+    groupStateText(state, out.style),
     members,
   ]);
   out.result(groups, () =>
     groups.length === 0
-      ? emptyText('no queues yet; workers create them', gaps)
-      : table(['queue', 'state', 'workers'], rows, out.style),
+      ? emptyListText('no queues yet; workers create them', gaps)
+      : formatTable(['queue', 'state', 'workers'], rows, out.style),
   );
   checkComplete(gaps);
 }
@@ -153,7 +163,7 @@ async function describeQueues(
 ): Promise<void> {
   const queues = await describeAll((await connect()).admin, names);
   out.result(queues.map(queueJson), () =>
-    printableCopy(queues)
+    escapeControlCharactersDeep(queues)
       .map((queue) => queueText(queue, out.style))
       .join('\n\n'),
   );
@@ -174,9 +184,10 @@ async function showLag(
       ...brokerGaps(listed?.missingBrokers ?? []),
       ...lagGaps(queues.flatMap(({ partitions }) => partitions)),
     ];
-    const lags = queues.map(lagOf);
+    const lags = queues.map(queueLagOf);
     if (out.json) return { text: JSON.stringify(lags), gaps };
-    const text = lags.length === 0 ? emptyText('no queues yet', gaps) : lagsTable(lags, out.style);
+    const text =
+      lags.length === 0 ? emptyListText('no queues yet', gaps) : queueLagTable(lags, out.style);
     return { text, gaps };
   });
 }
@@ -278,7 +289,7 @@ async function retryJob(
   out.result(
     { group, ...copy },
     () =>
-      `${labelOf(printableCopy(receipt))} ${copy.isRepeat ? 'was already retried' : 'runs again'} as job ${copy.offset}`,
+      `${labelOf(escapeControlCharactersDeep(receipt))} ${copy.isRepeat ? 'was already retried' : 'runs again'} as job ${copy.offset}`,
   );
 }
 
@@ -293,7 +304,7 @@ async function listFailed(
   out.verbatimResult(failed, ({ total }) =>
     total === 0
       ? 'no failed jobs'
-      : `${table(columns, rows, out.style)}\n${rows.length} of ${plural(total, 'failed job')}`,
+      : `${formatTable(columns, rows, out.style)}\n${rows.length} of ${plural(total, 'failed job')}`,
   );
 }
 
@@ -337,7 +348,7 @@ const forEach =
   (verb: 'pause' | 'resume' | 'delete') =>
   async ({ connect, out }: CommandContext, groups: readonly string[]): Promise<void> => {
     const { admin } = await connect();
-    await runSteps(
+    await checkAndRunSteps(
       [...new Set(groups)].map((group) => ({
         target: `queue ${group}`,
         check: async () => {
@@ -364,11 +375,11 @@ async function alter(
   }
   const { out } = context;
   const { queues } = (await context.connect()).admin;
-  const settings = await applyAndWarn(context, {
+  const settings = await applyWithRetentionWarnings(context, {
     set,
     unset,
     read: async () =>
-      (await queues.describe(group).catch(ignoring('GROUP_ID_NOT_FOUND')))?.settings ?? [],
+      (await queues.describe(group).catch(ignoreErrorCode('GROUP_ID_NOT_FOUND')))?.settings ?? [],
     apply: () => queues.alter({ group, set, unset }),
   });
   out.result({ group, settings }, () => settingsTable(settings, out.style));
@@ -381,7 +392,7 @@ async function reset(
   { topic: topics = [], execute = false, ...target }: ResetOptions,
 ): Promise<ExitCode> {
   const to = resetPosition(target, Date.now());
-  noteTarget(out, target, to);
+  noteResetTime(out, target, to);
   const { queues } = (await connect()).admin;
   const offsets = await checkedReset({ group, to, topics, execute }, (request) =>
     queues.reset(request),

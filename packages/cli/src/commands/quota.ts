@@ -2,10 +2,15 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { parseNumber, parseQuantity } from '@relevo/base/quantities';
 import type { Quota } from '@relevo/client';
-import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
+import {
+  commandAction,
+  withClusterOptions,
+  type CommandContext,
+  type ProcessHost,
+} from '../context.ts';
 import { CommandError, usageError } from '../exit-codes.ts';
-import { table } from '../output.ts';
-import { userNamed } from '../security/rule-options.ts';
+import { formatTable } from '../output.ts';
+import { parseUserName } from '../security/rule-options.ts';
 import { bytesText } from '../units.ts';
 
 const LIMITS = [
@@ -30,7 +35,7 @@ type QuotaOptions<Value> = Omit<Entity, 'user'> & {
   readonly [Key in (typeof LIMITS)[number]['key']]?: Value;
 };
 
-export function quotaCommand(host: Host): Command {
+export function quotaCommand(host: ProcessHost): Command {
   const quota = new Command('quota').description(
     'Limit clients, per second and on each broker: relevo quota set billing --bytes-in 10MB. ' +
       "The name '*' sets the default, which each user, client id or address has for itself.",
@@ -44,17 +49,17 @@ export function quotaCommand(host: Host): Command {
           'clientId',
         ),
       );
-  const setting = withEntity('set').description('set limits').action(action(host, set));
+  const setting = withEntity('set').description('set limits').action(commandAction(host, set));
   const unsetting = withEntity('unset')
     .description('remove the named limits, or all')
-    .action(action(host, unset));
+    .action(commandAction(host, unset));
   for (const { flag, name, what } of LIMITS) {
     setting.option(`--${flag} <rate>`, `${what} per second (${name})`, (text) =>
       rateOf(name, text),
     );
     unsetting.option(`--${flag}`, `the limit of ${what}`);
   }
-  quota.command('list').description('list the limits').action(action(host, list));
+  quota.command('list').description('list the limits').action(commandAction(host, list));
   quota.commands.forEach(withClusterOptions);
   return quota;
 }
@@ -75,7 +80,7 @@ function entityOf(name: string | undefined, options: Omit<Entity, 'user'>): Enti
       "say whom the limit is for: a user, --client-id or --ip; the name '*' is the default",
     );
   const [user, clientId, ip] = names.map((one) => (one === '*' ? '' : one));
-  return { user: user && userNamed(user), clientId, ip };
+  return { user: user && parseUserName(user), clientId, ip };
 }
 
 async function set(
@@ -124,7 +129,7 @@ async function list(context: CommandContext): Promise<void> {
 }
 
 const quotasTable = ({ out }: CommandContext, quotas: readonly Quota[]): string =>
-  table(
+  formatTable(
     ['user', 'client id', 'ip', 'limit', 'per second'],
     quotas.map(({ user, clientId, ip, name, rate }) => [
       ...[user, clientId, ip].map((one) => (one === '' ? '*' : (one ?? null))),

@@ -1,12 +1,17 @@
 /** `relevo role`: manages roles, which are named sets of users to which ACLs can be granted. */
 import { Command } from 'commander';
 import { ApiError } from '@relevo/base/errors';
-import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
-import { table } from '../output.ts';
-import { watchQueues, withQueues } from '../security/affected-queues.ts';
+import {
+  commandAction,
+  withClusterOptions,
+  type CommandContext,
+  type ProcessHost,
+} from '../context.ts';
+import { formatTable } from '../output.ts';
+import { trackAffectedQueues, withAffectedQueues } from '../security/affected-queues.ts';
 import { plural } from '../units.ts';
 
-export function roleCommand(host: Host): Command {
+export function roleCommand(host: ProcessHost): Command {
   const role = new Command('role').description(
     'Manage roles. A role needs no creation: add members, and give it rights with "relevo acl allow role:NAME".',
   );
@@ -15,18 +20,18 @@ export function roleCommand(host: Host): Command {
   withRole('add')
     .argument('<user...>')
     .description('add users to a role')
-    .action(action(host, add));
+    .action(commandAction(host, add));
   withRole('remove')
     .argument('<user...>')
     .description('remove users from a role')
-    .action(action(host, remove));
+    .action(commandAction(host, remove));
   withRole('delete')
     .description('remove all members and rules of a role')
-    .action(action(host, deleteRole));
+    .action(commandAction(host, deleteRole));
   role
     .command('list')
     .description('list the roles; members through a token are not known')
-    .action(action(host, list));
+    .action(commandAction(host, list));
   role.commands.forEach(withClusterOptions);
   return role;
 }
@@ -56,20 +61,20 @@ async function remove(
   );
   if (stranger !== undefined)
     throw notFound(`"${stranger}" is not in role "${role}", so nobody was removed`);
-  const affected = await watchQueues(security);
+  const affected = await trackAffectedQueues(security);
   await security.alterRole({ role, remove: removed });
   out.result({ role, removed, queues: await affected() }, (shown) =>
-    withQueues(`removed ${shown.removed.join(', ')} from role ${shown.role}`, shown.queues),
+    withAffectedQueues(`removed ${shown.removed.join(', ')} from role ${shown.role}`, shown.queues),
   );
 }
 
 async function deleteRole({ out, connect }: CommandContext, role: string): Promise<void> {
   const { security } = (await connect()).admin;
-  const affected = await watchQueues(security);
+  const affected = await trackAffectedQueues(security);
   const { members, rules } = await security.deleteRole({ role });
   if (members.length + rules.length === 0) throw notFound(`there is no role "${role}"`);
   out.result({ role, deleted: true, queues: await affected() }, (shown) =>
-    withQueues(
+    withAffectedQueues(
       `deleted role ${shown.role}: ${plural(members.length, 'member')}, ${plural(rules.length, 'rule')}`,
       shown.queues,
     ),
@@ -93,7 +98,7 @@ async function list({ out, connect }: CommandContext): Promise<void> {
   out.result({ roles }, () =>
     roles.length === 0
       ? 'no roles yet; create one with: relevo role add ROLE USER'
-      : table(
+      : formatTable(
           ['role', 'rules', 'members'],
           roles.map(({ role, rules, members }) => [role, rules, members.join(', ') || null]),
           out.style,

@@ -2,22 +2,27 @@
 import { RelevoError } from '@relevo/client';
 import { timingText } from '@relevo/domain/schedules';
 import { Command } from 'commander';
-import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
-import { table } from '../output.ts';
+import {
+  commandAction,
+  withClusterOptions,
+  type CommandContext,
+  type ProcessHost,
+} from '../context.ts';
+import { formatTable } from '../output.ts';
 import { isoTime } from '../time.ts';
 
-export function scheduleCommand(host: Host): Command {
+export function scheduleCommand(host: ProcessHost): Command {
   const schedule = new Command('schedule').description(
     'List and remove schedules, by which the cluster writes records at planned times.',
   );
   schedule
     .command('list [topic]')
     .description('list the schedules with their next time, and show why one cannot write')
-    .action(action(host, list));
+    .action(commandAction(host, list));
   schedule
     .command('remove <topic> <name>')
     .description('remove a schedule; the records that it has written stay')
-    .action(action(host, remove));
+    .action(commandAction(host, remove));
   schedule.commands.forEach(withClusterOptions);
   return schedule;
 }
@@ -36,7 +41,7 @@ async function list({ connect, out }: CommandContext, topic: string | undefined)
       one.owner,
     ]);
     return [
-      table(['topic', 'name', 'when', 'next', 'catch up', 'owner'], rows, out.style),
+      formatTable(['topic', 'name', 'when', 'next', 'catch up', 'owner'], rows, out.style),
       ...schedules.flatMap((one) =>
         one.problem ? `${one.topic}/${one.name} cannot write: ${one.problem}` : [],
       ),

@@ -1,24 +1,24 @@
 /** `relevo schema`: manages the schema registry. The schema parsers are loaded only when needed. */
 import type { SchemaQuery } from '@relevo/client';
-import { contextOf, unqualified } from '@relevo/domain/schema-contexts';
+import { contextOf, unqualifiedSubject } from '@relevo/domain/schema-contexts';
 import { exactJsonText, parseExactJson } from '@relevo/schema/exact-json';
 import { SCHEMA_TYPES } from '@relevo/schema/schema';
 import { Command, Option } from 'commander';
-import { action, integerBetween, withClusterOptions } from '../context.ts';
-import type { CommandContext, Host } from '../context.ts';
+import { commandAction, integerBetween, withClusterOptions } from '../context.ts';
+import type { CommandContext, ProcessHost } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
-import { table } from '../output.ts';
+import { formatTable } from '../output.ts';
 import { brokerGaps, checkComplete } from '../partial-answers.ts';
 import { checkSchemas, registerSchemas } from '../schema/check.ts';
 import { importRegistry } from '../schema/import.ts';
-import { writeTypes } from '../schema/types.ts';
-import { choice, repeated } from '../security/rule-options.ts';
+import { writeSchemaTypes } from '../schema/types.ts';
+import { parseChoice, collectNames } from '../security/rule-options.ts';
 import { isoTime } from '../time.ts';
 
 const SETTINGS = ['compatibility', 'mode', 'normalize'] as const;
 const positive = integerBetween(1, 2 ** 31 - 1);
 
-export function schemaCommand(host: Host): Command {
+export function schemaCommand(host: ProcessHost): Command {
   const schema = new Command('schema').description(
     'Manage Avro, Protobuf and JSON schemas. Those of the topic T are in the subjects T-value and T-key.',
   );
@@ -26,24 +26,24 @@ export function schemaCommand(host: Host): Command {
     schema.command(usage).description(description);
   add('list [prefix]', 'list the subjects')
     .option('--deleted', 'also soft-deleted subjects and versions')
-    .action(action(host, list));
+    .action(commandAction(host, list));
   add('show [subject]', 'print a schema; its id and references go to stderr')
     .argument('[version]', 'default: the latest', positive)
     .option(
       '--id <id>',
       'the schema with this id or GUID, in place of a subject; in a context: :.prod:7',
     )
-    .action(action(host, show));
+    .action(commandAction(host, show));
   withFiles(add('register', 'register schemas, if all of them pass "check"')).action(
-    action(host, registerSchemas),
+    commandAction(host, registerSchemas),
   );
   withFiles(
     add('check', 'compare schemas with the registered ones; exit with 3 if one does not pass'),
-  ).action(action(host, checkSchemas));
+  ).action(commandAction(host, checkSchemas));
   add('delete <subject>', 'soft-delete a subject or a version; its records stay readable')
     .argument('[version]', 'default: all', positive)
     .option('--permanent', 'erase what is soft-deleted; its records can no longer be decoded')
-    .action(action(host, remove));
+    .action(commandAction(host, remove));
   add(
     'settings [subject]',
     'show or change the settings of a subject, or the defaults; "inherit" unsets one',
@@ -58,9 +58,9 @@ export function schemaCommand(host: Host): Command {
       settingValue(text).toLowerCase(),
     )
     .option('--force', 'enter the mode import although there are schemas')
-    .action(action(host, settings));
+    .action(commandAction(host, settings));
   add('violations <topic>', 'show who has sent records that do not fit the schema').action(
-    action(host, violations),
+    commandAction(host, violations),
   );
   add(
     'types [subject...]',
@@ -73,22 +73,22 @@ export function schemaCommand(host: Host): Command {
         .choices(['relevo/client', '@relevo/client'])
         .default('relevo/client'),
     )
-    .action(action(host, writeTypes));
+    .action(commandAction(host, writeSchemaTypes));
   withSource(
     add('import <url>', "copy a registry that has Confluent's API, with its ids; can be repeated"),
   )
     .option(
       '--subject <pattern>',
       "only this subject, or all like 'shop.*'; may be repeated",
-      repeated,
+      collectNames,
     )
-    .option('--exclude <pattern>', 'not these subjects; may be repeated', repeated)
+    .option('--exclude <pattern>', 'not these subjects; may be repeated', collectNames)
     .option(
       '--skip-unsupported',
       'go on without the contexts and settings that Relevo does not have',
     )
     .option('--dry-run', 'only look for clashes, and count')
-    .action(action(host, importRegistry));
+    .action(commandAction(host, importRegistry));
   schema.commands.forEach(withClusterOptions);
   return schema;
 }
@@ -105,12 +105,12 @@ const withFiles = (command: Command): Command =>
     )
     .option('--topic <topic>', 'the topic of a schema file')
     .option('--type <type>', 'avro, protobuf or json (default: by the extension)', (text) =>
-      choice(text, SCHEMA_TYPES),
+      parseChoice(text, SCHEMA_TYPES),
     )
     .option(
       '--reference <name=subject>',
       'an import or named type, and its subject or subject@version; may be repeated',
-      repeated,
+      collectNames,
     )
     .option('--records', "also read the topic's records with the new schema")
     .option('--existing', 'do not let a new subject pass, as a mistyped topic would')
@@ -156,7 +156,7 @@ async function list(
   out.result({ subjects }, () =>
     subjects.length === 0
       ? 'no subjects found; add one with: relevo schema register FILE --topic TOPIC'
-      : table(
+      : formatTable(
           ['subject', 'type', 'latest id', 'compatibility', 'mode', 'versions'],
           rows,
           out.style,
@@ -171,7 +171,7 @@ async function show(
   { id = '' }: { readonly id?: string },
 ): Promise<void> {
   if ((subject === undefined) === (id === '')) throw usageError('name either a subject or an --id');
-  const name = unqualified(id);
+  const name = unqualifiedSubject(id);
   let query: SchemaQuery = {
     ...(/^\d+$/.test(name) ? { id: Number(name) } : { guid: name }),
     preferredSubject: contextOf(id),
@@ -232,7 +232,9 @@ async function settings(
     now[name],
     now.own.includes(name) ? 'set' : 'default',
   ]);
-  out.result({ subject, ...now }, () => table(['setting', 'value', 'source'], rows, out.style));
+  out.result({ subject, ...now }, () =>
+    formatTable(['setting', 'value', 'source'], rows, out.style),
+  );
 }
 
 async function violations({ connect, out }: CommandContext, topic: string): Promise<void> {
@@ -244,7 +246,11 @@ async function violations({ connect, out }: CommandContext, topic: string): Prom
   out.result(found, () =>
     rows.length === 0
       ? 'no violations; brokers count them from their start, where value.schema.validation is count or refuse'
-      : table(['user', 'client', 'host', 'protocol', 'records', 'last', 'why'], rows, out.style),
+      : formatTable(
+          ['user', 'client', 'host', 'protocol', 'records', 'last', 'why'],
+          rows,
+          out.style,
+        ),
   );
   checkComplete(brokerGaps(found.missingBrokers));
 }

@@ -1,11 +1,16 @@
 /** `relevo secret`: the secret that the nodes of a cluster use to authenticate each other. */
 import { Command } from 'commander';
-import { action, withOutputOptions, type CommandContext, type Host } from '../context.ts';
+import {
+  commandAction,
+  withOutputOptions,
+  type CommandContext,
+  type ProcessHost,
+} from '../context.ts';
 import { CommandError, EXIT, asError } from '../exit-codes.ts';
 import { makeSecretFile } from '../local-cluster/secret-file.ts';
 import { pathOption } from '../path-option.ts';
 
-export function secretCommand(host: Host): Command {
+export function secretCommand(host: ProcessHost): Command {
   const create = withOutputOptions(
     new Command('create')
       .description(
@@ -13,7 +18,7 @@ export function secretCommand(host: Host): Command {
           'cluster.secret.file to its path. An existing file is not changed.',
       )
       .argument('<file>', 'path of the file; every node of the cluster needs a copy')
-      .action(action(host, createSecret)),
+      .action(commandAction(host, createSecret)),
   );
   return new Command('secret')
     .description('Manage the secret that the nodes of a cluster use to authenticate each other.')

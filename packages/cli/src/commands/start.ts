@@ -7,30 +7,35 @@ import { ZONES_MAX } from '@relevo/node/config/local-zones';
 import { Command } from 'commander';
 import { partitionsLine, quorumLine } from '../cluster-view.ts';
 import { pathOption } from '../path-option.ts';
-import { action, integerBetween, type CommandContext, type Host } from '../context.ts';
+import {
+  commandAction,
+  integerBetween,
+  type CommandContext,
+  type ProcessHost,
+} from '../context.ts';
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
-import { answering, clusterIdAt, refuseTakenAddresses } from '../local-cluster/addresses.ts';
-import { planStore, writeStore } from '../local-cluster/archive-store.ts';
+import { runningBrokers, clusterIdAt, refuseTakenAddresses } from '../local-cluster/addresses.ts';
+import { planObjectStore, writeObjectStoreSettings } from '../local-cluster/archive-store.ts';
 import { consoleLines } from '../local-cluster/http-port.ts';
 import {
   BROKERS_DEFAULT,
   BROKERS_MAX,
   PORT_DEFAULT,
-  brokersAfter,
-  configIn,
-  connectionTo,
+  brokersAddedAfter,
+  readBrokerConfig,
+  localConnectionOptions,
   planLayout,
   refuseDataElsewhere,
-  releaseLayout,
+  removePidFile,
   writeLayout,
   type LocalBroker,
   type LocalCluster,
   type PlannedCluster,
 } from '../local-cluster/layout.ts';
-import { joinedText, reportEnd, untilJoined } from '../local-cluster/membership.ts';
+import { joinedText, reportBrokerExit, untilJoined } from '../local-cluster/membership.ts';
 import { MQTT_PORT_DEFAULT, type MqttOptions } from '../local-cluster/mqtt-ports.ts';
 import { BrokerProcess } from '../local-cluster/processes.ts';
-import { table } from '../output.ts';
+import { formatTable } from '../output.ts';
 import { durationText, plural } from '../units.ts';
 
 /** How long to wait for the brokers to become ready. A start with many partitions can be slow. */
@@ -59,7 +64,7 @@ interface StartOptions extends MqttOptions {
   readonly pretty?: boolean;
 }
 
-export function startCommand(host: Host): Command {
+export function startCommand(host: ProcessHost): Command {
   return new Command('start')
     .description(
       'Run a cluster on this machine until Ctrl-C. Data is kept, and the next start continues with it. ' +
@@ -99,7 +104,7 @@ export function startCommand(host: Host): Command {
     )
     .option('--fresh', 'delete the cluster first; other files and the store of --archive stay')
     .option('--pretty', 'show the log of the brokers in readable form')
-    .action(action(host, start));
+    .action(commandAction(host, start));
 }
 
 async function start(context: CommandContext, options: StartOptions): Promise<ExitCode> {
@@ -119,8 +124,8 @@ async function start(context: CommandContext, options: StartOptions): Promise<Ex
   const { runBy, added } = cluster;
   const starting = runBy === undefined ? cluster.brokers : added;
   await refuseTakenAddresses({ ...cluster, brokers: starting }, cluster.isNew);
-  const store = await planStore(context, cluster, options.archive);
-  writeLayout(cluster, context.host.env, () => store && writeStore(cluster, store));
+  const store = await planObjectStore(context, cluster, options.archive);
+  writeLayout(cluster, context.host.env, () => store && writeObjectStoreSettings(cluster, store));
   if (cluster.foreignFiles.length > 0)
     context.out.note(
       `--fresh left what Relevo has not written: ${cluster.foreignFiles.join(', ')}`,
@@ -136,13 +141,15 @@ async function start(context: CommandContext, options: StartOptions): Promise<Ex
     await cluster.secure?.prepare(starting.flatMap(kafkaAddress));
     processes.push(...starting.map(launch));
     await allReady(processes, context.signal);
-    const brokers = processes.filter(({ hasLeft }) => !hasLeft).map(({ broker }) => broker);
+    const brokers = processes
+      .filter(({ wasDecommissioned: hasLeft }) => !hasLeft)
+      .map(({ broker }) => broker);
     await allOurs({ ...cluster, brokers }, processes);
     await welcome(context, { ...cluster, brokers }, performance.now() - startedMs);
     return await untilStopped(context, cluster, processes, launch);
   } finally {
     await stopAll(context, cluster, processes);
-    releaseLayout(cluster);
+    removePidFile(cluster);
   }
 }
 
@@ -207,9 +214,9 @@ function welcomeText(
   description: DescribedCluster,
   topics: readonly ListedTopic[],
   readyMs: number,
-  env: Host['env'],
+  env: ProcessHost['env'],
 ): string {
-  const connection = connectionTo(cluster.brokers);
+  const connection = localConnectionOptions(cluster.brokers);
   const own = topics.find(
     (each) => !each.topic.startsWith(INTERNAL_PREFIX) && !each.topic.startsWith('-'),
   );
@@ -218,14 +225,14 @@ function welcomeText(
   const shown = CLIENT_PROTOCOLS.filter(
     (one) => one.isOptIn !== true || cluster.brokers.some(({ protocols }) => protocols.has(one)),
   );
-  const store = configIn(cluster.brokers[0]?.configFile ?? '', env)?.['archive.store'];
+  const store = readBrokerConfig(cluster.brokers[0]?.configFile ?? '', env)?.['archive.store'];
   const names = shown.map(({ name }) => name);
   const ifZones = <Item>(item: Item): Item[] => (cluster.zones === undefined ? [] : [item]);
   return [
     `Relevo is running: ${plural(cluster.brokers.length, 'broker')} ready in ${durationText(readyMs)}, ` +
       `data in ${where === '' || where.startsWith('..') ? cluster.directory : `./${where}`}`,
     '',
-    table(
+    formatTable(
       ['broker', ...ifZones('zone'), 'gRPC', ...names, 'HTTP', 'role', 'leads', 'replicas', 'log'],
       cluster.brokers.map(({ id, grpc, protocols, http, logFile }) => {
         const facts = description.brokers.find((broker) => broker.id === id);
@@ -293,7 +300,7 @@ function topicsTable(topics: readonly ListedTopic[], connection: string): string
     partitions,
     replicationFactor,
   ]);
-  const drawn = table(['topic', 'partitions', 'replicas'], rows);
+  const drawn = formatTable(['topic', 'partitions', 'replicas'], rows);
   return more === 0 ? drawn : `${drawn}\n… and ${more} more: npx relevo topic list ${connection}`;
 }
 
@@ -308,13 +315,13 @@ async function untilStopped(
   launch: (broker: LocalBroker) => BrokerProcess,
 ): Promise<ExitCode> {
   const { signal, out } = context;
-  const reports = processes.map((one) => reportEnd(context, cluster, one, processes));
+  const reports = processes.map((one) => reportBrokerExit(context, cluster, one, processes));
   while (!signal.aborted && processes.some(({ running }) => running)) {
-    for (const broker of brokersAfter(cluster, processes.at(-1)?.broker.id ?? 0)) {
+    for (const broker of brokersAddedAfter(cluster, processes.at(-1)?.broker.id ?? 0)) {
       out.note(`starting broker ${broker.id} (${broker.grpc})`);
       const one = launch(broker);
       processes.push(one);
-      reports.push(reportEnd(context, cluster, one, processes));
+      reports.push(reportBrokerExit(context, cluster, one, processes));
     }
     await delay(ADDED_EVERY_MS, undefined, { signal }).catch(() => undefined);
   }
@@ -331,7 +338,7 @@ async function untilNobodyAnswers(context: CommandContext, cluster: LocalCluster
   context.out.note('no broker is left; this command ends in a minute unless one is restarted');
   let told = false;
   for (let silences = 0; silences < SILENCES_MAX && !signal.aborted;) {
-    const others = await answering(cluster, cluster.brokers);
+    const others = await runningBrokers(cluster, cluster.brokers);
     silences = others.length === 0 ? silences + 1 : 0;
     if (others.length > 0 && !told) {
       told = true;
@@ -354,7 +361,7 @@ async function stopAll(
   processes: readonly BrokerProcess[],
 ): Promise<void> {
   const gone = processes.filter((one) => !one.running).map(({ broker }) => broker);
-  const others = context.signal.aborted ? await answering(cluster, gone) : [];
+  const others = context.signal.aborted ? await runningBrokers(cluster, gone) : [];
   await stopOwn(context, processes);
   if (others.length === 0) return;
   context.out.note(

@@ -1,33 +1,42 @@
 /** `relevo streams`: shows the applications of `@relevo/streams`, and deletes their state. */
 import { readTopology } from '@relevo/client/internal';
-import { TOPOLOGY_SUFFIX, applicationIds, mermaidOf } from '@relevo/domain/stream-topology';
+import {
+  TOPOLOGY_SUFFIX,
+  applicationIds,
+  mermaidFlowchartOf,
+} from '@relevo/domain/stream-topology';
 import { Command, Option } from 'commander';
-import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
+import {
+  commandAction,
+  withClusterOptions,
+  type CommandContext,
+  type ProcessHost,
+} from '../context.ts';
 import { CommandError } from '../exit-codes.ts';
 import { describeEach } from '../group/overview.ts';
 import { checkComplete, groupLagGaps } from '../partial-answers.ts';
-import { runSteps, type Step } from '../steps.ts';
+import { checkAndRunSteps, type CheckedStep } from '../steps.ts';
 import {
-  checkExists,
-  groupOf,
-  ignoring,
+  checkApplicationExists,
+  describeApplicationGroup,
+  ignoreErrorCode,
   internalTopicsOf,
   topicNames,
 } from '../streams/application.ts';
 import {
-  descriptionOf,
-  descriptionText,
-  summariesTable,
-  summaryOf,
+  applicationDescriptionOf,
+  applicationText,
+  applicationsTable,
+  applicationSummaryOf,
 } from '../streams/application-view.ts';
 import { plural } from '../units.ts';
 
-export function streamsCommand(host: Host): Command {
+export function streamsCommand(host: ProcessHost): Command {
   const streams = new Command('streams').description(
     'Show stream applications: topology, instances and lag. Delete their state.',
   );
   withClusterOptions(
-    streams.command('list').description('list the applications').action(action(host, list)),
+    streams.command('list').description('list the applications').action(commandAction(host, list)),
   );
   withClusterOptions(
     streams
@@ -36,7 +45,7 @@ export function streamsCommand(host: Host): Command {
       .addOption(
         new Option('--mermaid', 'print only the topology, as a Mermaid graph').conflicts('json'),
       )
-      .action(action(host, describe)),
+      .action(commandAction(host, describe)),
   );
   withClusterOptions(
     streams
@@ -49,7 +58,7 @@ export function streamsCommand(host: Host): Command {
         'after',
         '\nInput and output topics stay, so the next start writes its results again.\nIf a reset is interrupted, repeat it.',
       )
-      .action(action(host, reset)),
+      .action(commandAction(host, reset)),
   );
   return streams;
 }
@@ -57,12 +66,12 @@ export function streamsCommand(host: Host): Command {
 async function list({ connect, out }: CommandContext): Promise<void> {
   const { admin } = await connect();
   const ids = applicationIds(await topicNames(admin));
-  const groups = await describeEach(ids, (id) => groupOf(admin, id));
-  const summaries = ids.map((id, at) => summaryOf(id, groups[at]));
+  const groups = await describeEach(ids, (id) => describeApplicationGroup(admin, id));
+  const summaries = ids.map((id, at) => applicationSummaryOf(id, groups[at]));
   out.result(summaries, (shown) =>
     shown.length === 0
       ? 'no stream applications yet; one appears when it first runs'
-      : summariesTable(shown, out.style),
+      : applicationsTable(shown, out.style),
   );
   checkComplete(groupLagGaps(groups));
 }
@@ -73,15 +82,15 @@ async function describe(
   { mermaid }: { mermaid?: boolean },
 ): Promise<void> {
   const relevo = await connect();
-  checkExists(id, await topicNames(relevo.admin));
+  checkApplicationExists(id, await topicNames(relevo.admin));
   const topology = await readTopology(relevo, id);
   if (topology === undefined)
     throw new CommandError(
       `"${id}" has not stored its topology yet; if it does not start, see its log`,
     );
-  const group = await groupOf(relevo.admin, id);
-  out.result(descriptionOf(id, topology, group), (shown) =>
-    mermaid === true ? mermaidOf(topology.steps) : descriptionText(shown, out.style),
+  const group = await describeApplicationGroup(relevo.admin, id);
+  out.result(applicationDescriptionOf(id, topology, group), (shown) =>
+    mermaid === true ? mermaidFlowchartOf(topology.steps) : applicationText(shown, out.style),
   );
   if (mermaid !== true) checkComplete(groupLagGaps([group]));
 }
@@ -94,30 +103,30 @@ async function reset(
   const relevo = await connect();
   const { admin } = relevo;
   const existing = await topicNames(admin);
-  checkExists(id, existing);
-  const topology = await readTopology(relevo, id).catch(ignoring('SERIALIZATION_FAILED'));
+  checkApplicationExists(id, existing);
+  const topology = await readTopology(relevo, id).catch(ignoreErrorCode('SERIALIZATION_FAILED'));
   const { own, lookalikes } = internalTopicsOf(id, topology, existing);
-  const group = await groupOf(admin, id);
+  const group = await describeApplicationGroup(admin, id);
   if (group !== undefined && group.members.length > 0) {
     throw new CommandError(
       `"${id}" has ${plural(group.members.length, 'running instance')}; stop the application first. "relevo group describe ${id}" shows where it runs`,
     );
   }
   if (execute) {
-    const deletion = (topic: string): Step => ({
+    const deletion = (topic: string): CheckedStep => ({
       target: `topic ${topic}`,
-      run: () => admin.deleteTopic(topic).catch(ignoring('UNKNOWN_TOPIC_OR_PARTITION')),
+      run: () => admin.deleteTopic(topic).catch(ignoreErrorCode('UNKNOWN_TOPIC_OR_PARTITION')),
     });
     // Take the topics to delete from the application's stored topology, if there is one. The
     // cluster's topic list omits topics that the user may not describe.
     const all = internalTopicsOf(id, topology, topology?.internalTopics ?? existing).own;
     // Delete the stored topology last. While it names a deleted topic, the application refuses to
     // start, so it cannot run on partly deleted state.
-    await runSteps([
+    await checkAndRunSteps([
       ...all.map(deletion),
       {
         target: `group ${id}`,
-        run: () => admin.deleteGroup(id).catch(ignoring('GROUP_ID_NOT_FOUND')),
+        run: () => admin.deleteGroup(id).catch(ignoreErrorCode('GROUP_ID_NOT_FOUND')),
       },
       deletion(id + TOPOLOGY_SUFFIX),
     ]);

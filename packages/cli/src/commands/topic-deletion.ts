@@ -3,8 +3,8 @@ import { shellOption } from '@relevo/base/shell-words';
 import { RelevoError, type TopicPoints } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
-import { table } from '../output.ts';
-import { runSteps } from '../steps.ts';
+import { formatTable } from '../output.ts';
+import { checkAndRunSteps } from '../steps.ts';
 import { suggestedCommand } from '../suggested-command.ts';
 import { plural } from '../units.ts';
 
@@ -31,7 +31,7 @@ export async function deleteTopics(
       (shown) => `deleted topic ${topic}${backupsText(context, topic, shown.backups)}`,
     );
   };
-  await runSteps(
+  await checkAndRunSteps(
     topics.map((topic) => ({
       target: `topic ${topic}`,
       check: () => admin.describeTopic(topic),
@@ -72,7 +72,11 @@ export async function listDeletedTopics(context: CommandContext): Promise<void> 
   context.out.result(topics, () =>
     rows.length === 0
       ? 'no deleted topics are kept'
-      : table(['topic', 'id', 'partitions', 'deleted', 'kept until'], rows, context.out.style),
+      : formatTable(
+          ['topic', 'id', 'partitions', 'deleted', 'kept until'],
+          rows,
+          context.out.style,
+        ),
   );
 }
 

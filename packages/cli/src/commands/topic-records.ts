@@ -1,8 +1,8 @@
 /** `relevo topic delete-records`. Each leader deletes by itself, so all partitions are checked first. */
 import { RelevoError, type Admin } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
-import { refuseMistakenTime } from '../position.ts';
-import { reworded } from '../steps.ts';
+import { refuseTimeAsOffset } from '../position.ts';
+import { withErrorMessage } from '../steps.ts';
 
 /** Timeout for looking up offsets, which cannot succeed while a partition has no leader. */
 const OFFSETS_TIMEOUT_MS = 10_000;
@@ -24,7 +24,7 @@ export async function deleteRecords(
   if (before !== 'latest') await checkEnds(topic, before, await admin.listOffsets(query));
   const left = await admin.deleteRecords({ ...chosen, before }).catch(async (error: unknown) => {
     const changes = await changesSince(admin, topic, starts);
-    throw reworded(error, (message) => [message, ...changes].join('; '));
+    throw withErrorMessage(error, (message) => [message, ...changes].join('; '));
   });
   context.out.result({ topic, partitions: left }, () =>
     left.map((each) => startText(topic, each.partition, each.earliest)).join('\n'),
@@ -37,7 +37,7 @@ const startText = (topic: string, partition: number, offset: number): string =>
   `${topic}-${partition} now starts at offset ${offset}`;
 
 async function checkEnds(topic: string, before: number, ends: Offsets): Promise<void> {
-  await refuseMistakenTime(
+  await refuseTimeAsOffset(
     before,
     () => ends.map(({ offset }) => offset),
     (time) =>

@@ -3,24 +3,24 @@ import { Command } from 'commander';
 import { RelevoError, type Admin, type DescribedTopic } from '@relevo/client';
 import { archiveText } from '../backup/backup-view.ts';
 import {
-  action,
+  commandAction,
   integerBetween,
   withClusterOptions,
   type CommandContext,
-  type Host,
+  type ProcessHost,
 } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
-import { follow, throttleOf, withMoveOptions, type MoveOptions } from '../moves/following.ts';
-import { planText } from '../moves/moves-view.ts';
-import { table } from '../output.ts';
-import { applyAndWarn, noteRetention } from '../retention-warnings.ts';
-import { collect, settingParser, type Settings } from '../setting-options.ts';
-import { runSteps, type Step } from '../steps.ts';
+import { waitForMoves, throttleOf, withMoveOptions, type MoveOptions } from '../moves/following.ts';
+import { movePlanText } from '../moves/moves-view.ts';
+import { formatTable } from '../output.ts';
+import { applyWithRetentionWarnings, noteRetention } from '../retention-warnings.ts';
+import { collectOptionValues, settingParser, type Settings } from '../setting-options.ts';
+import { checkAndRunSteps, type CheckedStep } from '../steps.ts';
 import {
-  keptText,
+  retainedRecordsText,
   offsetsText,
   topicText,
-  type KeptRecords,
+  type RetainedRecords,
   type TopicOffsets,
 } from '../topic-view.ts';
 import { plural } from '../units.ts';
@@ -35,7 +35,7 @@ const ARCHIVE_TIMEOUT_MS = 3000;
 
 const setting = settingParser('retention.ms=7d');
 
-export function topicCommand(host: Host): Command {
+export function topicCommand(host: ProcessHost): Command {
   const topic = new Command('topic').description(
     'Create, list, describe, alter, delete and restore topics.',
   );
@@ -51,26 +51,26 @@ export function topicCommand(host: Host): Command {
       )
       .option('-c, --config <key=value>', 'topic setting; may be repeated', setting, {})
       .option('--if-not-exists', 'do nothing if the topic exists')
-      .action(action(host, createTopic)),
+      .action(commandAction(host, createTopic)),
   );
   withClusterOptions(
     topic
       .command('list')
       .description('list the topics')
       .option('--deleted', 'list the deleted topics that can be restored')
-      .action(action(host, listTopics)),
+      .action(commandAction(host, listTopics)),
   );
   withClusterOptions(
     topic
       .command('describe <topic...>')
       .description('show settings with their sources, leaders and replicas')
-      .action(action(host, describeTopics)),
+      .action(commandAction(host, describeTopics)),
   );
   withClusterOptions(
     topic
       .command('offsets <topic...>')
       .description('show the earliest and latest offset and the number of records per partition')
-      .action(action(host, topicOffsets)),
+      .action(commandAction(host, topicOffsets)),
   );
   withClusterOptions(
     withMoveOptions(
@@ -83,14 +83,19 @@ export function topicCommand(host: Host): Command {
           integerBetween(1, PARTITIONS_MAX),
         )
         .option('-c, --config <key=value>', 'topic setting; may be repeated', setting, {})
-        .option('--unset <key>', 'reset a setting to its default; may be repeated', collect, [])
+        .option(
+          '--unset <key>',
+          'reset a setting to its default; may be repeated',
+          collectOptionValues,
+          [],
+        )
         .option(
           '-r, --replication-factor <n>',
           'the new number of replicas of each partition',
           integerBetween(1, REPLICATION_FACTOR_MAX),
         )
         .option('--force', 'allow fewer replicas than min.insync.replicas'),
-    ).action(action(host, alterTopic)),
+    ).action(commandAction(host, alterTopic)),
   );
   withClusterOptions(
     topic
@@ -98,7 +103,7 @@ export function topicCommand(host: Host): Command {
       .description('delete the oldest records of a topic')
       .requiredOption('--before <offset>', 'the first offset to keep; latest: delete all', before)
       .option('--partition <n>', 'only this partition; may be repeated', partition, [])
-      .action(action(host, deleteRecords)),
+      .action(commandAction(host, deleteRecords)),
   );
   withClusterOptions(
     topic
@@ -106,7 +111,7 @@ export function topicCommand(host: Host): Command {
       .description('delete topics and all their records')
       .option('--purge', 'erase them now, so that they cannot be restored')
       .option('--erase-backups', 'with --purge: also erase them from all restore points')
-      .action(action(host, deleteTopics)),
+      .action(commandAction(host, deleteTopics)),
   );
   withClusterOptions(
     topic
@@ -114,7 +119,7 @@ export function topicCommand(host: Host): Command {
       .description('bring a deleted topic back, with its records, settings, group offsets and jobs')
       .option('--as <name>', 'restore it under another name')
       .option('--id <id>', 'which one, if several deleted topics had the name')
-      .action(action(host, restoreTopic)),
+      .action(commandAction(host, restoreTopic)),
   );
   withClusterOptions(
     topic
@@ -125,7 +130,7 @@ export function topicCommand(host: Host): Command {
         '--erase-backups',
         'also erase all purged topics of this name from the restore points',
       )
-      .action(action(host, purgeTopic)),
+      .action(commandAction(host, purgeTopic)),
   );
   return topic;
 }
@@ -192,7 +197,7 @@ async function listTopics(
   context.out.result(topics, () =>
     topics.length === 0
       ? 'no topics yet; create one with: relevo topic create NAME'
-      : table(
+      : formatTable(
           ['topic', 'partitions', 'replicas'],
           topics.map(({ topic, partitions, replicationFactor }) => [
             topic,
@@ -206,7 +211,8 @@ async function listTopics(
 
 async function describeTopics(context: CommandContext, topics: readonly string[]): Promise<void> {
   const { admin } = await context.connect();
-  const described: (DescribedTopic & { readonly keptForGroups?: readonly KeptRecords[] })[] = [];
+  const described: (DescribedTopic & { readonly keptForGroups?: readonly RetainedRecords[] })[] =
+    [];
   for (const topic of topics) {
     const found = await admin.describeTopic(topic);
     const isKept = found.config.some(
@@ -230,14 +236,14 @@ async function describeTopics(context: CommandContext, topics: readonly string[]
     shown
       .map(
         (topic) =>
-          `${topicText(topic, style)}${archiveText(topic.archive)}${keptText(topic.keptForGroups ?? [])}`,
+          `${topicText(topic, style)}${archiveText(topic.archive)}${retainedRecordsText(topic.keptForGroups ?? [])}`,
       )
       .join('\n\n'),
   );
 }
 
 /** Finds the records that are past their retention, but are kept because a consumer group has not read them. */
-async function keptForGroups(admin: Admin, topic: string): Promise<readonly KeptRecords[]> {
+async function keptForGroups(admin: Admin, topic: string): Promise<readonly RetainedRecords[]> {
   const dirs = await admin.describeLogDirs({ topics: [topic] });
   return dirs
     .flatMap(({ logs }) => logs)
@@ -305,7 +311,7 @@ async function alterTopic(
   }
   const { admin } = await context.connect();
   const { out } = context;
-  await runSteps([
+  await checkAndRunSteps([
     ...(settings ? [settingsStep(context, admin, topic, options)] : []),
     ...(partitions === undefined ? [] : [growthStep(context, admin, topic, partitions)]),
   ]);
@@ -316,9 +322,9 @@ async function alterTopic(
   }
   const change = { topic, replicationFactor, force, ...throttleOf(options) };
   const plan = await admin.moves.setReplicationFactor(change);
-  out.result({ topic, replicationFactor, ...plan }, (shown) => planText(shown, out.style));
+  out.result({ topic, replicationFactor, ...plan }, (shown) => movePlanText(shown, out.style));
   if (plan.moves.length > 0 || options.wait === true)
-    await follow(context, admin, options, [topic]);
+    await waitForMoves(context, admin, options, [topic]);
 }
 
 const settingsStep = (
@@ -326,10 +332,10 @@ const settingsStep = (
   admin: Admin,
   topic: string,
   { config: set, unset }: AlterOptions,
-): Step => ({
+): CheckedStep => ({
   target: 'the settings',
   run: () =>
-    applyAndWarn(context, {
+    applyWithRetentionWarnings(context, {
       set,
       unset,
       read: async () => (await admin.describeTopic(topic)).config,
@@ -338,7 +344,12 @@ const settingsStep = (
     }),
 });
 
-const growthStep = (context: CommandContext, admin: Admin, topic: string, total: number): Step => ({
+const growthStep = (
+  context: CommandContext,
+  admin: Admin,
+  topic: string,
+  total: number,
+): CheckedStep => ({
   target: 'the partitions',
   check: async () => {
     const { length } = (await admin.describeTopic(topic)).partitions;

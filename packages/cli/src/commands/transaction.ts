@@ -1,21 +1,21 @@
 /** `relevo transaction`: shows transactions and producers, and aborts transactions that block readers (KIP-664). */
 import { Command, Option } from 'commander';
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import type { DescribedTransaction, TransactionState } from '@relevo/client';
 import { TRANSACTION_STATES } from '@relevo/client/internal';
 import {
-  action,
+  commandAction,
   integerBetween,
   withClusterOptions,
   type CommandContext,
-  type Host,
+  type ProcessHost,
 } from '../context.ts';
 import { EXIT, usageError, type ExitCode } from '../exit-codes.ts';
 import { brokerGaps, checkComplete } from '../partial-answers.ts';
 import { durationOption } from '../quantity-options.ts';
 import { suggestedCommand } from '../suggested-command.ts';
 import {
-  hangingText,
+  hangingTransactionsText,
   producersTable,
   transactionText,
   transactionsTable,
@@ -24,7 +24,7 @@ import {
 const natural = integerBetween(0, Number.MAX_SAFE_INTEGER);
 const partitionNumber = integerBetween(0, 2 ** 31 - 1);
 
-export function transactionCommand(host: Host): Command {
+export function transactionCommand(host: ProcessHost): Command {
   const transaction = new Command('transaction').description(
     'Show transactions and producers. Abort transactions that block read_committed consumers.',
   );
@@ -37,13 +37,13 @@ export function transactionCommand(host: Host): Command {
       )
       .option('--producer-id <n>', 'only the one with this producer id', natural)
       .addOption(olderThanOption())
-      .action(action(host, list)),
+      .action(commandAction(host, list)),
   );
   withClusterOptions(
     transaction
       .command('describe <transactional-id...>')
       .description('show the state, the producer and the partitions of transactions')
-      .action(action(host, describe)),
+      .action(commandAction(host, describe)),
   );
   withClusterOptions(
     transaction
@@ -52,7 +52,7 @@ export function transactionCommand(host: Host): Command {
       .option('--topic <topic>', 'the topic of a hanging transaction')
       .option('-p, --partition <n>', 'its partition', partitionNumber)
       .option('--start-offset <n>', 'its first offset, from "transaction find-hanging"', natural)
-      .action(action(host, abort)),
+      .action(commandAction(host, abort)),
   );
   withClusterOptions(
     transaction
@@ -62,14 +62,14 @@ export function transactionCommand(host: Host): Command {
       )
       .option('--topic <topic>', 'only in this topic')
       .addOption(olderThanOption())
-      .action(action(host, findHanging)),
+      .action(commandAction(host, findHanging)),
   );
   withClusterOptions(
     transaction
       .command('producers <topic>')
       .description('show the producers of each partition, and their open transactions')
       .option('-p, --partition <n>', 'only this partition', partitionNumber)
-      .action(action(host, showProducers)),
+      .action(commandAction(host, showProducers)),
   );
   return transaction;
 }
@@ -124,7 +124,7 @@ async function abort(
     const { admin } = await connect();
     out.result(
       await admin.transactions.abort(id),
-      () => `aborted the transaction of "${printable(id)}"`,
+      () => `aborted the transaction of "${escapeControlCharacters(id)}"`,
     );
     return;
   }
@@ -155,7 +155,9 @@ async function findHanging(
   const { admin } = await connect();
   const hanging = await admin.transactions.findHanging({ topic, minOpenMs });
   out.result(hanging, () =>
-    hangingText(hanging, Date.now(), out.style, (words) => suggestedCommand(context, words)),
+    hangingTransactionsText(hanging, Date.now(), out.style, (words) =>
+      suggestedCommand(context, words),
+    ),
   );
   return hanging.length === 0 ? EXIT.ok : EXIT.failed;
 }

@@ -2,15 +2,20 @@
 import { randomBytes } from 'node:crypto';
 import { Command } from 'commander';
 import { ApiError } from '@relevo/base/errors';
-import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
-import { table } from '../output.ts';
+import {
+  commandAction,
+  withClusterOptions,
+  type CommandContext,
+  type ProcessHost,
+} from '../context.ts';
+import { formatTable } from '../output.ts';
 import { pathOption } from '../path-option.ts';
-import { watchQueues, withQueues } from '../security/affected-queues.ts';
-import { passwordFromStdin, secretIn } from '../security/secret-input.ts';
+import { trackAffectedQueues, withAffectedQueues } from '../security/affected-queues.ts';
+import { passwordFromStdin, readSecretFile } from '../security/secret-input.ts';
 
 const PASSWORD_BYTES = 20;
 
-export function userCommand(host: Host): Command {
+export function userCommand(host: ProcessHost): Command {
   const user = new Command('user').description(
     'Manage the users that log in with a password. Those with a certificate or a token need no entry, and ' +
       'the password of "admin" is in sasl.admin.password.file.',
@@ -24,17 +29,20 @@ export function userCommand(host: Host): Command {
       );
   withPassword('create')
     .description('create a user')
-    .action(action(host, settingPassword(true)));
+    .action(commandAction(host, settingPassword(true)));
   withPassword('password')
     .description("change a user's password, and end its sessions")
-    .action(action(host, settingPassword(false)));
+    .action(commandAction(host, settingPassword(false)));
   user
     .command('delete <user>')
     .description(
       "delete a user's password, roles, rights, quotas and MQTT sessions, and end its connections",
     )
-    .action(action(host, remove));
-  user.command('list').description('list the users with their roles').action(action(host, list));
+    .action(commandAction(host, remove));
+  user
+    .command('list')
+    .description('list the users with their roles')
+    .action(commandAction(host, list));
   user.commands.forEach(withClusterOptions);
   return user;
 }
@@ -70,9 +78,11 @@ const settingPassword =
     out.result({ user, password: isGenerated ? password : null }, (shown) => shown.password ?? '');
   };
 
-async function newPassword(host: Host, file: string | undefined): Promise<string> {
+async function newPassword(host: ProcessHost, file: string | undefined): Promise<string> {
   if (file === undefined) return randomBytes(PASSWORD_BYTES).toString('hex');
-  return file === '-' ? passwordFromStdin(host) : secretIn(pathOption(file, host.env), 'password');
+  return file === '-'
+    ? passwordFromStdin(host)
+    : readSecretFile(pathOption(file, host.env), 'password');
 }
 
 async function remove({ out, connect }: CommandContext, user: string): Promise<void> {
@@ -86,10 +96,10 @@ async function remove({ out, connect }: CommandContext, user: string): Promise<v
     [...users, ...members].some((one) => one.user === user) ||
     rules.some(({ principal, deny }) => !deny && principal === `User:${user}`);
   if (!isKnown) throw unknownUser(user);
-  const affected = await watchQueues(security);
+  const affected = await trackAffectedQueues(security);
   await security.deleteUser({ user });
   out.result({ user, deleted: true, queues: await affected() }, (shown) =>
-    withQueues(`deleted user ${shown.user}`, shown.queues),
+    withAffectedQueues(`deleted user ${shown.user}`, shown.queues),
   );
 }
 
@@ -106,7 +116,7 @@ async function list({ out, connect }: CommandContext): Promise<void> {
   out.result({ users }, () =>
     users.length === 0
       ? 'no users yet; create one with: relevo user create NAME'
-      : table(
+      : formatTable(
           ['user', 'roles', 'mechanisms'],
           users.map(({ user, roles, mechanisms }) => [
             user,

@@ -1,13 +1,18 @@
 /** `relevo verify receipt`: checks receipts against the logs of all replicas. */
 import { addAbortSignal } from 'node:stream';
 import { Command } from 'commander';
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import type { ReceiptCheck, ReceiptVerdict } from '@relevo/client';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
-import { action, withClusterOptions, type CommandContext, type Host } from '../context.ts';
+import {
+  commandAction,
+  withClusterOptions,
+  type CommandContext,
+  type ProcessHost,
+} from '../context.ts';
 import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
 import { InputLines } from '../input-lines.ts';
-import { count, plural } from '../units.ts';
+import { formatCount, plural } from '../units.ts';
 
 /** How many write receipts are read from stdin and then verified in one call. */
 const RECEIPTS_PER_CALL = 10_000;
@@ -32,7 +37,7 @@ interface VerifyOptions {
   readonly allowRemoved?: boolean;
 }
 
-export function verifyCommand(host: Host): Command {
+export function verifyCommand(host: ProcessHost): Command {
   const verify = new Command('verify').description('Check that written records are still stored.');
   withClusterOptions(
     verify
@@ -48,7 +53,7 @@ export function verifyCommand(host: Host): Command {
         '--allow-removed',
         'do not fail for records that compaction or retention has removed',
       ),
-  ).action(action(host, verifyReceipts));
+  ).action(commandAction(host, verifyReceipts));
   return verify;
 }
 
@@ -72,7 +77,7 @@ async function verifyReceipts(
       if (code > worst) worst = code;
       totals.set(verdict, (totals.get(verdict) ?? 0) + 1);
       if (code === EXIT.ok && options.quiet === true) continue;
-      text += `${out.json ? printable(JSON.stringify(check)) : checkText(check)}\n`;
+      text += `${out.json ? escapeControlCharacters(JSON.stringify(check)) : checkText(check)}\n`;
     }
     total += tokens.length;
     await out.bytes(utf8Encode(text));
@@ -80,7 +85,7 @@ async function verifyReceipts(
   if (total === 0) {
     throw usageError('no receipts were given: pass tokens as arguments, or one per line on stdin');
   }
-  const parts = [...totals].map(([verdict, times]) => `${count(times)} ${verdict}`);
+  const parts = [...totals].map(([verdict, times]) => `${formatCount(times)} ${verdict}`);
   if (!out.json) out.note(`${plural(total, 'receipt')}: ${parts.join(', ')}`);
   return worst;
 }
@@ -131,5 +136,7 @@ function checkText({ token, record, verdict, message, replicas }: ReceiptCheck):
   const details = replicas.map(
     ({ broker, state, message: why }) => `          broker ${broker} ${state}${why && `: ${why}`}`,
   );
-  return [`${head}: ${message}`, ...details].map((line) => printable(line)).join('\n');
+  return [`${head}: ${message}`, ...details]
+    .map((line) => escapeControlCharacters(line))
+    .join('\n');
 }

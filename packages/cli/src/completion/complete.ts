@@ -12,7 +12,7 @@ export interface Suggestion {
 export type Suggestions = readonly Suggestion[] | 'files';
 
 /** The sources of the names that tab completion suggests. They must not throw. */
-export interface Lookups {
+export interface CompletionLookups {
   /** Builds the CLI's command tree, in which only the command `name` is fully loaded. */
   readonly program: (name: string | undefined) => Promise<Command>;
   /** Lists the cluster's schema subjects. `given` has the options typed so far, by their long names. */
@@ -26,7 +26,10 @@ export interface Lookups {
 }
 
 /** `words`: everything after the program's name; the last word is incomplete, and may be empty. */
-export async function complete(words: readonly string[], lookups: Lookups): Promise<Suggestions> {
+export async function completeCommandLine(
+  words: readonly string[],
+  lookups: CompletionLookups,
+): Promise<Suggestions> {
   const current = words.at(-1) ?? '';
   const before = words.slice(0, -1);
   const program = await lookups.program(before.find((word) => !word.startsWith('-')));
@@ -115,7 +118,7 @@ const USUAL_VALUES: Readonly<Record<string, readonly string[]>> = {
 
 async function valuesOf(
   option: Option,
-  { topics, groups, queues, profiles }: Lookups,
+  { topics, groups, queues, profiles }: CompletionLookups,
   given: ReadonlyMap<string, string>,
 ): Promise<Suggestions> {
   if (option.argChoices !== undefined) return named(option.argChoices);
@@ -132,7 +135,7 @@ async function valuesOf(
 async function operandsOf(
   argument: Argument,
   command: Command,
-  { topics, groups, queues, mirrors, subjects, transactionalIds, profiles }: Lookups,
+  { topics, groups, queues, mirrors, subjects, transactionalIds, profiles }: CompletionLookups,
   given: ReadonlyMap<string, string>,
 ): Promise<Suggestions> {
   if (argument.argChoices !== undefined) return named(argument.argChoices);

@@ -1,7 +1,7 @@
 /** Loads a pipeline file for a command. */
 import { messageOf } from '@relevo/base/errors';
 import type { LogFields } from '@relevo/base/ports';
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import type { ClientLogger } from '@relevo/client';
 import type * as Connect from '@relevo/connect';
 import type { Pipeline } from '@relevo/connect';
@@ -16,24 +16,24 @@ export interface FileOptions {
 }
 
 /** Loads `@relevo/connect` lazily. Help and completion run from a bundle that does not include it. */
-export const library = (): Promise<typeof Connect> => import('@relevo/connect');
+export const loadConnectLibrary = (): Promise<typeof Connect> => import('@relevo/connect');
 
 /** Returns a `catch` handler that rethrows as a CommandError. It escapes the message, which may quote records. */
-export const failing =
+export const rethrowAsCommandError =
   (exitCode: ExitCode = EXIT.failed) =>
   (error: unknown): never => {
-    throw new CommandError(printable(messageOf(error)), exitCode);
+    throw new CommandError(escapeControlCharacters(messageOf(error)), exitCode);
   };
 
-export async function pipelinesOf(
+export async function loadPipelineFiles(
   { host: { env }, out }: CommandContext,
   file: string,
   { pipeline: wanted }: FileOptions,
 ): Promise<Pipeline[]> {
-  const { loadPipelines } = await library();
+  const { loadPipelines } = await loadConnectLibrary();
   const options = { environment: env, logger: loggerOf(out) };
   const all = await loadPipelines(pathOption(file, env), options).catch(
-    failing(EXIT.configuration),
+    rethrowAsCommandError(EXIT.configuration),
   );
   const chosen = all.filter(({ id, name }) => [undefined, id, name].includes(wanted));
   if (chosen.length > 0) return chosen;
@@ -48,8 +48,8 @@ export async function localPipelines(
   file: string,
   options: FileOptions,
 ): Promise<Pipeline[]> {
-  const { runsOn } = await library();
-  const all = await pipelinesOf(context, file, options);
+  const { runsOn } = await loadConnectLibrary();
+  const all = await loadPipelineFiles(context, file, options);
   const local = all.filter((pipeline) => runsOn(pipeline, options.host));
   for (const { id, logger } of all.filter((pipeline) => !local.includes(pipeline)))
     logger.info('left out, because it belongs to another host', { id });

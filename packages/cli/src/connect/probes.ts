@@ -8,7 +8,7 @@ import type { TaskStatus } from '@relevo/connect';
 import { CommandError, usageError } from '../exit-codes.ts';
 import { metricsText } from './metrics.ts';
 
-export interface Probed {
+export interface ProbeTargets {
   /** Undefined until the cluster has been reached. */
   relevo?: Relevo;
   /** A function that returns the tasks of each pipeline, by its id. Undefined until the pipeline has started. */
@@ -16,7 +16,10 @@ export interface Probed {
 }
 
 /** Listens at `address`, or on all interfaces if it is only a port. Returns a function that ends that. */
-export async function serveProbes(address: string, probed: Probed): Promise<() => void> {
+export async function serveHealthProbes(
+  address: string,
+  probed: ProbeTargets,
+): Promise<() => void> {
   const isPort = /^\d+$/.test(address);
   const { host, port = 0 } = parseHostPort(isPort ? `any:${address}` : address) ?? {};
   if (port === 0)
@@ -47,12 +50,12 @@ export async function serveProbes(address: string, probed: Probed): Promise<() =
   return () => server.close().closeAllConnections();
 }
 
-const tasksOf = ({ pipelines }: Probed): (TaskStatus & { pipeline: string })[] =>
+const tasksOf = ({ pipelines }: ProbeTargets): (TaskStatus & { pipeline: string })[] =>
   [...pipelines].flatMap(
     ([pipeline, tasks]) => tasks?.().map((task) => ({ ...task, pipeline })) ?? [],
   );
 
-function healthOf(probed: Probed): Health {
+function healthOf(probed: ProbeTargets): Health {
   const waiting = 'waiting for the cluster';
   if (probed.relevo === undefined)
     return { isLive: true, isReady: false, reasons: [waiting], readers: [], writers: [] };

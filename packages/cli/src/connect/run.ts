@@ -3,21 +3,26 @@ import { setMaxListeners } from 'node:events';
 import { onAbort } from '@relevo/client/internal';
 import type { Pipeline, TaskStatus } from '@relevo/connect';
 import type { CommandContext } from '../context.ts';
-import { LINE_EVERY_MS } from '../moves/following.ts';
+import { PROGRESS_LINE_INTERVAL_MS } from '../moves/following.ts';
 import type { Output } from '../output.ts';
-import { failing, library, localPipelines, type FileOptions } from './pipelines.ts';
-import { serveProbes, type Probed } from './probes.ts';
+import {
+  rethrowAsCommandError,
+  loadConnectLibrary,
+  localPipelines,
+  type FileOptions,
+} from './pipelines.ts';
+import { serveHealthProbes, type ProbeTargets } from './probes.ts';
 import { progressText } from './status.ts';
 
-export async function run(
+export async function runPipelines(
   context: CommandContext,
   file: string,
   options: FileOptions & { readonly http?: string },
 ): Promise<void> {
   context.host.runAsService?.();
   const address = options.http ?? context.host.env['RELEVO_CONNECT_HTTP'];
-  const probed: Probed = { pipelines: new Map() };
-  const stopProbes = address ? await serveProbes(address, probed) : undefined;
+  const probed: ProbeTargets = { pipelines: new Map() };
+  const stopProbes = address ? await serveHealthProbes(address, probed) : undefined;
   try {
     await runAll(context, await localPipelines(context, file, options), options, probed);
   } finally {
@@ -29,9 +34,9 @@ async function runAll(
   context: CommandContext,
   pipelines: readonly Pipeline[],
   options: FileOptions,
-  probed: Probed,
+  probed: ProbeTargets,
 ): Promise<void> {
-  const { runPipeline } = await library();
+  const { runPipeline } = await loadConnectLibrary();
   for (const { id } of pipelines) probed.pipelines.set(id, undefined);
   const relevo = (probed.relevo = await context.waitForCluster());
   for (const { logger } of pipelines) {
@@ -55,7 +60,7 @@ async function runAll(
     });
   });
   try {
-    await Promise.all(runs).catch(failing());
+    await Promise.all(runs).catch(rethrowAsCommandError());
   } finally {
     stopping.abort();
     await Promise.allSettled(runs);
@@ -80,7 +85,7 @@ function statusDisplay(out: Output): (pipeline: Pipeline, status: TaskStatus) =>
       [...copies.values()].reduce((all, each) => all + each[part], 0);
     const line = `first copy ${progressText({ done: sum('done'), total: sum('total') })}`;
     out.progress(line);
-    if (out.progressTerminal || performance.now() - lineMs < LINE_EVERY_MS) return;
+    if (out.progressTerminal || performance.now() - lineMs < PROGRESS_LINE_INTERVAL_MS) return;
     lineMs = performance.now();
     out.note(line);
   };

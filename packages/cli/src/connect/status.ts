@@ -1,24 +1,24 @@
 /** `relevo connect status`: shows the state, position, lag and last error of pipelines. */
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import { pipelineIds } from '@relevo/domain/pipeline-status';
 import type { PipelineStatus, TaskStatus } from '@relevo/domain/pipeline-status';
 import type { CommandContext } from '../context.ts';
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
 import { describeEach } from '../group/overview.ts';
 import { progressBar } from '../moves/moves-view.ts';
-import { table } from '../output.ts';
+import { formatTable } from '../output.ts';
 import { topicNames } from '../streams/application.ts';
 import type { Style } from '../style.ts';
 import { isoTime } from '../time.ts';
-import { bytesText, count, durationText, plural } from '../units.ts';
-import { library, pipelinesOf } from './pipelines.ts';
+import { bytesText, formatCount, durationText, plural } from '../units.ts';
+import { loadConnectLibrary, loadPipelineFiles } from './pipelines.ts';
 
-export async function status(
+export async function printPipelineStatus(
   context: CommandContext,
   which: string | undefined,
 ): Promise<ExitCode> {
   const { out } = context;
-  const { describePipeline } = await library();
+  const { describePipeline } = await loadConnectLibrary();
   const ids = await idsOf(context, which);
   const relevo = await context.connect();
   const all = await describeEach(ids, (id) => describePipeline(relevo, id));
@@ -33,13 +33,13 @@ export async function status(
 
 async function idsOf(context: CommandContext, which: string | undefined): Promise<string[]> {
   if (which !== undefined && /[/\\]|\.(ya?ml|json)$/i.test(which))
-    return (await pipelinesOf(context, which, {})).map(({ id }) => id);
+    return (await loadPipelineFiles(context, which, {})).map(({ id }) => id);
   const all = pipelineIds(await topicNames((await context.connect()).admin));
   if (which === undefined) return all;
   const named = all.filter((id) => id === which || id.startsWith(`${which}.`));
   if (named.length > 0) return named;
   throw new CommandError(
-    printable(
+    escapeControlCharacters(
       `no pipeline "${which}" has run, or you may not see it; pipelines: ${all.join(', ') || 'none'}`,
     ),
   );
@@ -63,14 +63,14 @@ function statusText(pipeline: PipelineStatus, style: Style): string {
   return [
     `${style.bold(id)} (${kind}): ${isAiling(pipeline) ? style.red(state) : state}, ${plural(workers, 'worker')}`,
     rows.length > 0 &&
-      table(
+      formatTable(
         ['task', 'state', 'worker', 'position', 'lag', 'unfinished for', 'records', 'dead letters'],
         rows,
         style,
       ),
     ...new Set(
       [...tasks, pipeline].flatMap(({ problem }) =>
-        problem ? printable(problemText(problem)) : [],
+        problem ? escapeControlCharacters(problemText(problem)) : [],
       ),
     ),
     progress && `first copy ${progressText(progress)}`,
@@ -90,4 +90,4 @@ function lagText({ lag }: Pick<TaskStatus, 'lag'>): string {
 }
 
 export const progressText = ({ done, total }: NonNullable<TaskStatus['progress']>): string =>
-  `${progressBar(done / Math.max(total, 1))}  ${count(done)} of about ${count(Math.max(done, total))} rows`;
+  `${progressBar(done / Math.max(total, 1))}  ${formatCount(done)} of about ${formatCount(Math.max(done, total))} rows`;

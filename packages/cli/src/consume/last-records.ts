@@ -2,7 +2,7 @@
  * Finds where the last records of partitions begin, for --last. Not every offset has a record: markers, aborted transactions
  * and compaction leave gaps. So it reads backwards from the end, in windows that double in size.
  */
-import type { Range } from './ranges.ts';
+import type { OffsetRange } from './ranges.ts';
 import type { RawRecord } from './record-writer.ts';
 
 /** The most offsets per partition that are read at a time while searching backwards. It bounds the memory. */
@@ -10,10 +10,10 @@ const WINDOW_MAX = 200_000;
 
 /** Shrinks each partition's offset range to its last `count` records. */
 export async function narrowToLast(
-  ranges: readonly Range[],
+  ranges: readonly OffsetRange[],
   count: number,
-  read: (windows: readonly Range[]) => AsyncIterable<readonly RawRecord[]>,
-): Promise<readonly Range[]> {
+  read: (windows: readonly OffsetRange[]) => AsyncIterable<readonly RawRecord[]>,
+): Promise<readonly OffsetRange[]> {
   const searches = ranges.map((range) => ({ range, start: range.end, missing: count }));
   for (let size = count; ; size = Math.min(2 * size, WINDOW_MAX)) {
     const open = searches.filter(({ range, start, missing }) => missing > 0 && start > range.start);

@@ -8,7 +8,7 @@ const BOUNDS_TIMEOUT_MS = 10_000;
 /** At most this many partitions are listed in an error. */
 const BOUNDS_SHOWN = 5;
 
-export interface Wanted {
+export interface ConsumeSelection {
   readonly topic: string;
   /** The partitions to read, or undefined for all. */
   readonly partitions: readonly number[] | undefined;
@@ -19,7 +19,7 @@ export interface Wanted {
 }
 
 /** The offsets to read of one partition: from `start` to `end - 1`. */
-export interface Range {
+export interface OffsetRange {
   readonly topic: string;
   readonly partition: number;
   readonly start: number;
@@ -38,7 +38,10 @@ interface Query {
 type OffsetOf = (partition: number) => number;
 
 /** Refuses a --from or --until that is a time written as an offset. */
-export async function checkPositions(admin: Admin, { topic, from, until }: Wanted): Promise<void> {
+export async function checkPositions(
+  admin: Admin,
+  { topic, from, until }: ConsumeSelection,
+): Promise<void> {
   const logEnds = async (): Promise<number[]> =>
     (await admin.listOffsets({ topic, timeoutMs: BOUNDS_TIMEOUT_MS })).map(({ offset }) => offset);
   await checkPosition('--from', from, logEnds);
@@ -46,7 +49,10 @@ export async function checkPositions(admin: Admin, { topic, from, until }: Wante
 }
 
 /** Returns the offset range to read in each partition. Records written after this call are not included. */
-export async function rangesOf(admin: Admin, wanted: Wanted): Promise<readonly Range[]> {
+export async function offsetRangesOf(
+  admin: Admin,
+  wanted: ConsumeSelection,
+): Promise<readonly OffsetRange[]> {
   const { topic, partitions, from, until, isolation } = wanted;
   const query: Query = {
     topic,
@@ -73,7 +79,7 @@ export async function rangesOf(admin: Admin, wanted: Wanted): Promise<readonly R
 }
 
 /** Returns a warning that lists the partitions in which an open transaction stops the read early, if any. */
-export function blockedText(ranges: readonly Range[]): string | undefined {
+export function openTransactionWarning(ranges: readonly OffsetRange[]): string | undefined {
   const places = ranges.flatMap(({ topic, partition, blockedAt }) =>
     blockedAt === undefined ? [] : [`${topic}-${partition} at offset ${blockedAt}`],
   );

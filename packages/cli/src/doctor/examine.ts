@@ -21,7 +21,7 @@ import {
 } from '@relevo/rpc/gen/client/metadata';
 import { MirrorsService } from '@relevo/rpc/gen/client/mirrors';
 import { BalancerService, MovesService, rebalanceRequest } from '@relevo/rpc/gen/client/moves';
-import { askActivity, type MoveActivity } from '../moves/activity.ts';
+import { fetchMoveActivity, type MoveActivity } from '../moves/activity.ts';
 import type {
   ClusterMetadata,
   NodeDescription,
@@ -30,58 +30,64 @@ import type {
 import { SchedulesService } from '@relevo/rpc/gen/client/schedules';
 import { SecurityService, checkRightsRequest } from '@relevo/rpc/gen/client/security';
 import { VERSION } from '@relevo/base/version';
-import { dialerWith } from '../security/credentials.ts';
+import { createDialer } from '../security/credentials.ts';
 import { hasZones } from './facts.ts';
 import type {
   AddressFacts,
-  Answerer,
-  Facts,
-  GivenFacts,
+  RespondingNode,
+  ClusterFacts,
+  BootstrapFacts,
   ReaderFacts,
-  Sample,
-  Service,
+  ClockSample,
+  DetectedService,
   ZoneFacts,
 } from './facts.ts';
 import {
-  CALL_MS,
-  CONNECT_MS,
+  CALL_TIMEOUT_MS,
+  TCP_CONNECT_TIMEOUT_MS,
   Deadline,
-  FIRST_CALL_MS,
+  FIRST_CALL_TIMEOUT_MS,
   FURTHER_CONNECTIONS,
   IPS_MAX,
-  READING_MS,
-  RECOGNISE_MS,
-  RESOLVE_MS,
-  RUN_MS,
-  SAMPLES,
-  SAMPLING_MS,
+  READ_TIMEOUT_MS,
+  IDENTIFY_TIMEOUT_MS,
+  DNS_TIMEOUT_MS,
+  RUN_TIMEOUT_MS,
+  CLOCK_SAMPLES,
+  SAMPLING_TIMEOUT_MS,
 } from './limits.ts';
-import { readOnlyCopies } from './only-copies.ts';
-import { askReaders } from './readers.ts';
-import { recognise } from './recognise.ts';
-import { isNode } from './troubles.ts';
-import { hostAndPort, joined, resolveHost, tryConnection, type HostPort } from './reach.ts';
+import { readSoleReplicas } from './only-copies.ts';
+import { describeReaders } from './readers.ts';
+import { identifyService } from './recognise.ts';
+import { isRelevoNode } from './troubles.ts';
+import {
+  parseHostPort,
+  formatHostPort,
+  resolveHost,
+  tryConnection,
+  type HostPort,
+} from './reach.ts';
 
 /** Limit for the under-replicated topics whose `min.insync.replicas` is looked up. */
 const TOPICS_MAX = 200;
 
 /** Probes the bootstrap addresses and their brokers. Unreachable addresses are part of the result, not errors. */
-export async function examine(
+export async function collectFacts(
   given: readonly string[],
   security: ConnectionSecurity,
-): Promise<Facts> {
-  const examination = new Examination(security);
+): Promise<ClusterFacts> {
+  const examination = new FactCollector(security);
   const told = await Promise.all(given.map((address) => examination.begin(address)));
   const topics = told.find(({ metadata }) => metadata !== undefined)?.metadata?.topics ?? [];
   const addresses = await examination.addresses(topics);
   return { version: VERSION, given: told, addresses, minInSync: examination.minInSync };
 }
 
-class Examination {
+class FactCollector {
   readonly minInSync = new Map<string, number>();
-  readonly #deadline = new Deadline(RUN_MS);
+  readonly #deadline = new Deadline(RUN_TIMEOUT_MS);
   readonly #security: ConnectionSecurity;
-  readonly #looks = new Map<string, Promise<AddressFacts>>();
+  readonly #probes = new Map<string, Promise<AddressFacts>>();
   /** The groups and queues are described once, through the first broker that answers. */
   #readers: Promise<ReaderFacts> | undefined;
 
@@ -90,21 +96,21 @@ class Examination {
   }
 
   /** Examines `address` and every broker listed by the broker there. */
-  async begin(address: string): Promise<GivenFacts> {
-    const nothing: GivenFacts = {
+  async begin(address: string): Promise<BootstrapFacts> {
+    const nothing: BootstrapFacts = {
       address,
       metadata: undefined,
       refusal: undefined,
       cluster: undefined,
       clusterRefusal: undefined,
     };
-    const { service } = await this.#look(address);
-    if (!isNode(service)) return nothing;
-    return this.#over(address, async (channel) => {
+    const { service } = await this.#probe(address);
+    if (!isRelevoNode(service)) return nothing;
+    return this.#withChannel(address, async (channel) => {
       const asked = await this.#ask(channel, MetadataService.getMetadata, getMetadataRequest());
       const metadata = asked.answer;
       if (metadata === undefined) return { ...nothing, refusal: asked.error?.message };
-      const looks = metadata.brokers.map((broker) => this.#look(broker.address));
+      const looks = metadata.brokers.map((broker) => this.#probe(broker.address));
       if (service.kind === 'restricted') return { ...nothing, metadata };
       const cluster = await this.#ask(
         channel,
@@ -114,8 +120,8 @@ class Examination {
       if ((cluster.answer?.underMinIsr ?? 0) > 0) await this.#askMinInSync(channel, metadata);
       const isControlled = (cluster.answer?.controllerId ?? -1) >= 0;
       if (isControlled)
-        this.#readers ??= this.#over(address, (own) =>
-          askReaders(async (...call) => (await this.#ask(own, ...call)).answer),
+        this.#readers ??= this.#withChannel(address, (own) =>
+          describeReaders(async (...call) => (await this.#ask(own, ...call)).answer),
         );
       const activity = isControlled ? await this.#askActivity(channel) : undefined;
       const deleted = isControlled
@@ -131,11 +137,16 @@ class Examination {
           : {};
       const archive = isControlled ? await this.#askArchive(channel) : undefined;
       const mirrors = isControlled
-        ? await this.#ask(channel, MirrorsService.describeMirrors, { name: '' }, 2 * CALL_MS)
+        ? await this.#ask(
+            channel,
+            MirrorsService.describeMirrors,
+            { name: '' },
+            2 * CALL_TIMEOUT_MS,
+          )
         : {};
       const zones = cluster.answer && (await this.#askZones(channel, cluster.answer));
       await Promise.all(looks);
-      await this.#lookForOtherWays(service, metadata);
+      await this.#probeOtherAddresses(service, metadata);
       return {
         ...nothing,
         metadata,
@@ -155,13 +166,13 @@ class Examination {
     });
   }
 
-  async #askArchive(channel: Channel): Promise<GivenFacts['archive']> {
+  async #askArchive(channel: Channel): Promise<BootstrapFacts['archive']> {
     // The timeout is doubled, because the controller may wait for a broker that hangs.
     const { answer, error } = await this.#ask(
       channel,
       BackupsService.describeArchive,
       {},
-      2 * CALL_MS,
+      2 * CALL_TIMEOUT_MS,
     );
     if (answer !== undefined) return { status: answer, atMs: Date.now() };
     if (error?.status === 'UNIMPLEMENTED') return undefined;
@@ -179,7 +190,7 @@ class Examination {
       this.#ask(channel, AdminService.describeTopics, describeTopicsRequest()),
       ...voters
         .filter(({ id, address }) => address !== '' && !brokers.some((broker) => broker.id === id))
-        .map(({ address }) => this.#over(address, askNode)),
+        .map(({ address }) => this.#withChannel(address, askNode)),
     ]);
     const hidden = answer?.topics.find(({ config }) => config.length === 0)?.topic;
     return {
@@ -190,17 +201,20 @@ class Examination {
   }
 
   /** If a node cannot be reached at its address in the metadata, probes the addresses of all its listeners. */
-  async #lookForOtherWays(service: Service, { brokers }: ClusterMetadata): Promise<void> {
+  async #probeOtherAddresses(
+    service: DetectedService,
+    { brokers }: ClusterMetadata,
+  ): Promise<void> {
     if (service.kind !== 'relevo') return;
     const { node } = service;
     const told = brokers.find(({ id }) => id === node.nodeId);
-    if (told === undefined || isNode((await this.#look(told.address)).service)) return;
-    await Promise.all(node.advertised.map(({ address }) => this.#look(address)));
+    if (told === undefined || isRelevoNode((await this.#probe(told.address)).service)) return;
+    await Promise.all(node.advertised.map(({ address }) => this.#probe(address)));
   }
 
   async addresses(topics: readonly TopicMetadata[]): Promise<ReadonlyMap<string, AddressFacts>> {
-    const looked = await Promise.all(this.#looks.values());
-    const read = await Promise.all(looked.map((facts) => this.#withDamage(facts, topics)));
+    const looked = await Promise.all(this.#probes.values());
+    const read = await Promise.all(looked.map((facts) => this.#withCorruptReplicas(facts, topics)));
     return new Map(read.map((facts) => [facts.address, facts]));
   }
 
@@ -208,13 +222,16 @@ class Examination {
    * Adds a broker's corrupt replicas to `facts`. A broker notices corruption when records are read,
    * so this first consumes the partitions for which the broker is the only in-sync replica.
    */
-  async #withDamage(facts: AddressFacts, topics: readonly TopicMetadata[]): Promise<AddressFacts> {
+  async #withCorruptReplicas(
+    facts: AddressFacts,
+    topics: readonly TopicMetadata[],
+  ): Promise<AddressFacts> {
     if (facts.service?.kind !== 'relevo') return facts;
     const { node } = facts.service;
-    return this.#over(facts.address, async (channel) => {
+    return this.#withChannel(facts.address, async (channel) => {
       const readable = await this.#readable(channel, node, topics);
-      const limitMs = this.#deadline.left(READING_MS);
-      if (!(await readOnlyCopies(channel, node.nodeId, readable, limitMs))) return facts;
+      const limitMs = this.#deadline.timeoutFor(READ_TIMEOUT_MS);
+      if (!(await readSoleReplicas(channel, node.nodeId, readable, limitMs))) return facts;
       const { answer } = await this.#ask(channel, MetadataService.getNode, getNodeRequest());
       if (answer?.nodeId !== node.nodeId) return facts;
       const { damagedReplicas } = answer;
@@ -238,55 +255,68 @@ class Examination {
     return topics.filter((_, at) => answer?.verdicts[at]?.allowed);
   }
 
-  #look(address: string): Promise<AddressFacts> {
-    const begun = this.#looks.get(address) ?? this.#lookAt(address);
-    this.#looks.set(address, begun);
+  #probe(address: string): Promise<AddressFacts> {
+    const begun = this.#probes.get(address) ?? this.#probeAddress(address);
+    this.#probes.set(address, begun);
     return begun;
   }
 
-  async #lookAt(address: string): Promise<AddressFacts> {
-    const parts = hostAndPort(address);
+  async #probeAddress(address: string): Promise<AddressFacts> {
+    const parts = parseHostPort(address);
     if (parts === undefined) {
       const resolution = { kind: 'failed', reason: `"${address}" is not host:port` } as const;
       return { ...UNSEEN, address, host: address, port: 0, resolution };
     }
     const { host, port } = parts;
-    const resolution = await resolveHost(host, this.#deadline.left(RESOLVE_MS));
+    const resolution = await resolveHost(host, this.#deadline.timeoutFor(DNS_TIMEOUT_MS));
     const ips = resolution.kind === 'resolved' ? resolution.ips.slice(0, IPS_MAX) : [];
     const endpoints = await Promise.all(
       ips.map(async (ip) => ({
         ip,
-        connection: await tryConnection(ip, port, this.#deadline.left(CONNECT_MS)),
+        connection: await tryConnection(
+          ip,
+          port,
+          this.#deadline.timeoutFor(TCP_CONNECT_TIMEOUT_MS),
+        ),
       })),
     );
     const seen = { ...UNSEEN, address, host, port, resolution, endpoints };
     const open = endpoints.filter(({ connection }) => connection.kind === 'connected');
     const [first] = open;
     if (first === undefined) return seen;
-    const { service, samples } = await this.#over(address, (channel) =>
-      this.#recognise(channel, { host, ip: first.ip, port }),
+    const { service, samples } = await this.#withChannel(address, (channel) =>
+      this.#identifyService(channel, { host, ip: first.ip, port }),
     );
     if (service.kind !== 'relevo') return { ...seen, service };
-    const answerers = await this.#answerers(
+    const answerers = await this.#respondingNodes(
       open.map(({ ip }) => ip),
       parts,
     );
     return { ...seen, service, samples, answerers };
   }
 
-  async #recognise(
+  async #identifyService(
     channel: Channel,
     endpoint: { readonly host: string; readonly ip: string; readonly port: number },
-  ): Promise<{ readonly service: Service; readonly samples: readonly Sample[] }> {
+  ): Promise<{ readonly service: DetectedService; readonly samples: readonly ClockSample[] }> {
     const startMs = performance.now();
-    const asking = this.#ask(channel, MetadataService.getNode, getNodeRequest(), FIRST_CALL_MS);
+    const asking = this.#ask(
+      channel,
+      MetadataService.getNode,
+      getNodeRequest(),
+      FIRST_CALL_TIMEOUT_MS,
+    );
     const waitFor = (ms: number): Promise<unknown> =>
       Promise.race([asking, sleep(ms, undefined, { ref: false })]);
-    let stranger: Service | undefined;
-    if ((await waitFor(this.#deadline.left(CALL_MS))) === undefined) {
+    let stranger: DetectedService | undefined;
+    if ((await waitFor(this.#deadline.timeoutFor(CALL_TIMEOUT_MS))) === undefined) {
       // The gRPC call has no answer yet. Find out which protocol the port speaks, and stop waiting
       // if that rules out a Relevo node.
-      stranger = await recognise(endpoint, undefined, this.#deadline.left(RECOGNISE_MS));
+      stranger = await identifyService(
+        endpoint,
+        undefined,
+        this.#deadline.timeoutFor(IDENTIFY_TIMEOUT_MS),
+      );
       if (!mayBeNode(stranger) && (await waitFor(0)) === undefined)
         return { service: stranger, samples: [] };
     }
@@ -309,18 +339,21 @@ class Examination {
     const ended = error !== undefined && error.status === 'UNIMPLEMENTED';
     const said = ended && !/HTTP status/i.test(error.message) ? error.message : undefined;
     const service =
-      stranger ?? (await recognise(endpoint, said, this.#deadline.left(RECOGNISE_MS)));
+      stranger ??
+      (await identifyService(endpoint, said, this.#deadline.timeoutFor(IDENTIFY_TIMEOUT_MS)));
     return { service: (mayBeNode(service) && failedHandshake(error)) || service, samples: [] };
   }
 
   /** Samples a node's clock and round-trip time. It reuses the channel, so that connecting is not measured. */
-  async #samples(channel: Channel): Promise<Sample[]> {
-    const samples: Sample[] = [];
-    const limit = new Deadline(Math.min(this.#deadline.left(SAMPLING_MS), 2 * SAMPLING_MS));
-    while (samples.length < SAMPLES) {
+  async #samples(channel: Channel): Promise<ClockSample[]> {
+    const samples: ClockSample[] = [];
+    const limit = new Deadline(
+      Math.min(this.#deadline.timeoutFor(SAMPLING_TIMEOUT_MS), 2 * SAMPLING_TIMEOUT_MS),
+    );
+    while (samples.length < CLOCK_SAMPLES) {
       const sentMs = Date.now();
       const startMs = performance.now();
-      const deadlineMs = limit.left(CALL_MS);
+      const deadlineMs = limit.timeoutFor(CALL_TIMEOUT_MS);
       if (deadlineMs <= 1) break;
       try {
         const node = await channel.call(MetadataService.getNode, getNodeRequest(), { deadlineMs });
@@ -334,13 +367,16 @@ class Examination {
   }
 
   /** Connects to one address several times, and returns the node reached each time. This reveals load balancers. */
-  async #answerers(ips: readonly string[], { host, port }: HostPort): Promise<Answerer[]> {
+  async #respondingNodes(
+    ips: readonly string[],
+    { host, port }: HostPort,
+  ): Promise<RespondingNode[]> {
     const rounds = Math.ceil(FURTHER_CONNECTIONS / ips.length);
     const targets = Array.from({ length: rounds }, () => ips).flat();
     const answers = await Promise.all(
       targets.map((ip) =>
-        this.#over(
-          joined(ip, port),
+        this.#withChannel(
+          formatHostPort(ip, port),
           async (channel) => {
             const asked = await this.#ask(channel, MetadataService.getNode, getNodeRequest());
             return { ip, node: asked.answer };
@@ -353,8 +389,8 @@ class Examination {
   }
 
   #askActivity(channel: Channel): Promise<MoveActivity> {
-    const within = () => ({ deadlineMs: this.#deadline.left(CALL_MS) });
-    return askActivity({
+    const within = () => ({ deadlineMs: this.#deadline.timeoutFor(CALL_TIMEOUT_MS) });
+    return fetchMoveActivity({
       list: () => channel.call(MovesService.listMoves, { topics: [] }, within()),
       plan: () => channel.call(BalancerService.rebalance, rebalanceRequest(), within()),
     });
@@ -382,10 +418,10 @@ class Examination {
     channel: Channel,
     method: Method<Request, Response, 'unary'>,
     request: Request,
-    limitMs: number = CALL_MS,
+    limitMs: number = CALL_TIMEOUT_MS,
   ): Promise<{ readonly answer?: Response; readonly error?: RpcError }> {
     try {
-      const deadlineMs = this.#deadline.left(limitMs);
+      const deadlineMs = this.#deadline.timeoutFor(limitMs);
       return { answer: await channel.call(method, request, { deadlineMs }) };
     } catch (error) {
       if (error instanceof RpcError) return { error };
@@ -394,14 +430,14 @@ class Examination {
   }
 
   /** Runs `use` on a new gRPC channel. `servername` is the host name to expect in the TLS certificate. */
-  async #over<Result>(
+  async #withChannel<Result>(
     address: string,
     use: (channel: Channel) => Promise<Result>,
     servername?: string,
   ): Promise<Result> {
     const { tls, sasl } = this.#security;
     const named = servername !== undefined && isIP(servername) === 0 && { servername };
-    const dialer = await dialerWith({ sasl, tls: tls && { ...tls, ...named } });
+    const dialer = await createDialer({ sasl, tls: tls && { ...tls, ...named } });
     const channel = dialer.dial(address);
     try {
       return await use(channel);
@@ -411,23 +447,23 @@ class Examination {
   }
 }
 
-const mayBeNode = ({ kind }: Service): boolean => kind === 'tls' || kind === 'http2';
+const mayBeNode = ({ kind }: DetectedService): boolean => kind === 'tls' || kind === 'http2';
 
-function guardedService({ code, message: said }: RpcError): Service | undefined {
+function guardedService({ code, message: said }: RpcError): DetectedService | undefined {
   if (code === 'CLUSTER_AUTHORIZATION_FAILED') return { kind: 'restricted' };
   if (code === 'LOGIN_UNAVAILABLE') return { kind: 'unchecked', said };
   return code?.includes('SASL') === true ? { kind: 'login', said } : undefined;
 }
 
 /** Recognizes a failed TLS handshake by its message, because gRPC passes on only the text of the error. */
-function failedHandshake(error: RpcError | undefined): Service | undefined {
+function failedHandshake(error: RpcError | undefined): DetectedService | undefined {
   const [, said, advice = ''] = /(TLS failed \(.*?\)): (.*)/.exec(error?.message ?? '') ?? [];
   return said === undefined ? undefined : { kind: 'handshake', said, advice };
 }
 
 const UNSEEN = { endpoints: [], service: undefined, samples: [], answerers: [] } as const;
 
-const answerer = (ip: string, { nodeId, clusterId }: NodeDescription): Answerer => ({
+const answerer = (ip: string, { nodeId, clusterId }: NodeDescription): RespondingNode => ({
   ip,
   nodeId,
   clusterId,

@@ -21,7 +21,7 @@ export interface ReaderFacts {
 }
 
 /** Result of a name lookup. */
-export type Resolution =
+export type DnsResolution =
   | { readonly kind: 'resolved'; readonly ips: readonly string[] }
   /** No such name. */
   | { readonly kind: 'unknown' }
@@ -30,7 +30,7 @@ export type Resolution =
   | { readonly kind: 'failed'; readonly reason: string };
 
 /** Result of a TCP connection attempt. */
-export type Connection =
+export type ConnectionResult =
   | { readonly kind: 'connected' }
   | { readonly kind: 'refused' }
   /** No answer in time: a firewall, or a host that is down. */
@@ -40,7 +40,7 @@ export type Connection =
   | { readonly kind: 'failed'; readonly reason: string };
 
 /** What the doctor found on a port where it expected a usable Relevo node. */
-export type Stranger =
+export type UnexpectedService =
   /** A gRPC server without Relevo's services. */
   | { readonly kind: 'grpc'; readonly said: string }
   | { readonly kind: 'http2' }
@@ -59,16 +59,16 @@ export type Stranger =
   /** A server that accepts connections and sends nothing. */
   | { readonly kind: 'mute' };
 
-export type Service =
+export type DetectedService =
   | { readonly kind: 'relevo'; readonly node: NodeDescription }
   /** A Relevo broker that is too old to support the GetNode RPC. */
   | { readonly kind: 'older' }
   /** A Relevo broker that this user is not authorized to describe. */
   | { readonly kind: 'restricted' }
-  | Stranger;
+  | UnexpectedService;
 
 /** One timed GetNode call, used to measure a node's clock skew and round-trip time. */
-export interface Sample {
+export interface ClockSample {
   /** This machine's wall clock as the call was sent, ms since 1970. */
   readonly sentMs: number;
   readonly roundTripMs: number;
@@ -76,7 +76,7 @@ export interface Sample {
 }
 
 /** The node that one test connection has reached. Behind a load balancer, each may reach a different node. */
-export interface Answerer {
+export interface RespondingNode {
   readonly ip: string;
   readonly nodeId: number;
   readonly clusterId: string;
@@ -84,7 +84,7 @@ export interface Answerer {
 
 export interface Endpoint {
   readonly ip: string;
-  readonly connection: Connection;
+  readonly connection: ConnectionResult;
 }
 
 export interface AddressFacts {
@@ -92,19 +92,19 @@ export interface AddressFacts {
   readonly address: string;
   readonly host: string;
   readonly port: number;
-  readonly resolution: Resolution;
+  readonly resolution: DnsResolution;
   /** The result of connecting to each IP address of the host. */
   readonly endpoints: readonly Endpoint[];
   /** What answers at the address, or undefined if no connection could be made. */
-  readonly service: Service | undefined;
+  readonly service: DetectedService | undefined;
   /** Measurements of the node's clock and round-trip time. Empty if no Relevo node answers at this address. */
-  readonly samples: readonly Sample[];
+  readonly samples: readonly ClockSample[];
   /** The nodes reached by connecting to this address repeatedly. They can differ behind a load balancer. */
-  readonly answerers: readonly Answerer[];
+  readonly answerers: readonly RespondingNode[];
 }
 
 /** What the broker at one bootstrap address has reported about the cluster. */
-export interface GivenFacts {
+export interface BootstrapFacts {
   readonly address: string;
   /** The cluster metadata, as the listener at this address returns it. */
   readonly metadata: ClusterMetadata | undefined;
@@ -144,10 +144,10 @@ export interface ZoneFacts {
   readonly failure: string | undefined;
 }
 
-export interface Facts {
+export interface ClusterFacts {
   /** The version of this program. */
   readonly version: string;
-  readonly given: readonly GivenFacts[];
+  readonly given: readonly BootstrapFacts[];
   /** The probe results for each bootstrap address and each address that a broker advertises. */
   readonly addresses: ReadonlyMap<string, AddressFacts>;
   /** min.insync.replicas of under-replicated topics, by topic name. */
@@ -158,11 +158,11 @@ export interface Facts {
 export interface KnownNode {
   readonly address: string;
   readonly node: NodeDescription;
-  readonly samples: readonly Sample[];
+  readonly samples: readonly ClockSample[];
 }
 
 /** Lists the nodes that answered. A node reached at several addresses is listed once, with its advertised one. */
-export function knownNodes(facts: Facts): readonly KnownNode[] {
+export function knownNodes(facts: ClusterFacts): readonly KnownNode[] {
   const byId = new Map<string, KnownNode>();
   for (const { address, service, samples } of facts.addresses.values()) {
     if (service?.kind !== 'relevo') continue;
@@ -178,5 +178,5 @@ export const hasZones = ({ brokers }: DescribeClusterResponse): boolean =>
   new Set(brokers.map(({ rack }) => rack)).size > 1;
 
 /** Returns the cluster metadata of the first bootstrap broker that gave any. */
-export const firstMetadata = (facts: Facts): ClusterMetadata | undefined =>
+export const firstMetadata = (facts: ClusterFacts): ClusterMetadata | undefined =>
   facts.given.find(({ metadata }) => metadata !== undefined)?.metadata;

@@ -2,10 +2,10 @@
 import type { Style } from '../style.ts';
 import { plural } from '../units.ts';
 
-export type Status = 'ok' | 'warn' | 'fail';
+export type FindingStatus = 'ok' | 'warn' | 'fail';
 
 /** The names of the checks, also used in JSON. */
-export type Check =
+export type CheckName =
   | 'resolve'
   | 'connect'
   | 'service'
@@ -34,8 +34,8 @@ export type Check =
   | 'secret';
 
 export interface Finding {
-  readonly check: Check;
-  readonly status: Status;
+  readonly check: CheckName;
+  readonly status: FindingStatus;
   /** What was checked: an address, a broker, the cluster. */
   readonly subject: string;
   /** What the check has observed, as text for the user. */
@@ -45,12 +45,12 @@ export interface Finding {
 }
 
 /** What is wrong, and what to change. */
-export interface Trouble {
+export interface ProblemAndFix {
   readonly found: string;
   readonly change: string;
 }
 
-export const well = (check: Check, subject: string, found: string): Finding => ({
+export const okFinding = (check: CheckName, subject: string, found: string): Finding => ({
   check,
   status: 'ok',
   subject,
@@ -58,19 +58,19 @@ export const well = (check: Check, subject: string, found: string): Finding => (
   change: null,
 });
 
-export const trouble = (
+export const problemFinding = (
   status: 'warn' | 'fail',
-  check: Check,
+  check: CheckName,
   subject: string,
-  { found, change }: Trouble,
+  { found, change }: ProblemAndFix,
 ): Finding => ({ check, status, subject, found, change });
 
-export const verdictOf = (findings: readonly Finding[]): Status => {
+export const overallStatus = (findings: readonly Finding[]): FindingStatus => {
   if (findings.some(({ status }) => status === 'fail')) return 'fail';
   return findings.some(({ status }) => status === 'warn') ? 'warn' : 'ok';
 };
 
-const SHOWN: Readonly<Record<Status, string>> = { ok: 'ok', warn: 'warn', fail: 'FAIL' };
+const SHOWN: Readonly<Record<FindingStatus, string>> = { ok: 'ok', warn: 'warn', fail: 'FAIL' };
 
 export function findingsText(findings: readonly Finding[], style: Style): string {
   const width = Math.max(...findings.map(({ check }) => check.length));
@@ -83,10 +83,10 @@ export function findingsText(findings: readonly Finding[], style: Style): string
 }
 
 function verdictLine(findings: readonly Finding[]): string {
-  const number = (wanted: Status): number =>
+  const number = (wanted: FindingStatus): number =>
     findings.filter(({ status }) => status === wanted).length;
   const warnings = plural(number('warn'), 'warning');
-  switch (verdictOf(findings)) {
+  switch (overallStatus(findings)) {
     case 'fail':
       return `FAIL: ${plural(number('fail'), 'failure')} and ${warnings} in ${plural(findings.length, 'check')}`;
     case 'warn':

@@ -1,17 +1,17 @@
 /** The doctor's checks of the user's bootstrap addresses, and of the addresses that brokers advertise. */
 import type { ListenerAddress } from '@relevo/rpc/gen/common/listeners';
 import type { BrokerMetadata, NodeDescription } from '@relevo/rpc/gen/client/metadata';
-import { knownNodes, type AddressFacts, type Facts, type GivenFacts } from './facts.ts';
-import { trouble, well, type Finding, type Trouble } from './findings.ts';
+import { knownNodes, type AddressFacts, type ClusterFacts, type BootstrapFacts } from './facts.ts';
+import { problemFinding, okFinding, type Finding, type ProblemAndFix } from './findings.ts';
 import {
   connectionAdvice,
   endpointsText,
   isConnected,
   isLoopback,
-  isNode,
-  nameTrouble,
-  strangerAdvice,
-  strangerText,
+  isRelevoNode,
+  dnsFailureText,
+  unexpectedServiceAdvice,
+  unexpectedServiceText,
 } from './troubles.ts';
 
 type Severity = 'warn' | 'fail';
@@ -22,8 +22,8 @@ const DEFAULT_LISTENER = 'default';
 // ------------------------------------------------------------------------------- given addresses
 
 /** Reports whether each bootstrap address resolves in DNS, accepts connections and leads to a Relevo node. */
-export function judgeGiven(facts: Facts): Finding[] {
-  const works = ({ metadata }: GivenFacts): boolean => metadata !== undefined;
+export function checkBootstrapAddresses(facts: ClusterFacts): Finding[] {
+  const works = ({ metadata }: BootstrapFacts): boolean => metadata !== undefined;
   // One working address is enough: clients try one after another.
   const severity: Severity = facts.given.some(works) ? 'warn' : 'fail';
   return facts.given.flatMap((given) => {
@@ -32,19 +32,19 @@ export function judgeGiven(facts: Facts): Finding[] {
   });
 }
 
-function judgeEntry(given: GivenFacts, facts: AddressFacts, severity: Severity): Finding[] {
+function judgeEntry(given: BootstrapFacts, facts: AddressFacts, severity: Severity): Finding[] {
   const { address, endpoints } = facts;
-  const noName = nameTrouble(facts);
+  const noName = dnsFailureText(facts);
   if (noName !== undefined) {
     const change =
       'correct the name, or make it resolve here (DNS, /etc/hosts); names in a container network are ' +
       'only known inside it';
-    return [trouble(severity, 'resolve', address, { found: noName, change })];
+    return [problemFinding(severity, 'resolve', address, { found: noName, change })];
   }
-  const resolved = well('resolve', address, endpoints.map(({ ip }) => ip).join(', '));
+  const resolved = okFinding('resolve', address, endpoints.map(({ ip }) => ip).join(', '));
   if (!endpoints.some(isConnected)) {
     const found = endpointsText(endpoints);
-    const unconnected = trouble(severity, 'connect', address, {
+    const unconnected = problemFinding(severity, 'connect', address, {
       found,
       change: connectionAdvice(facts),
     });
@@ -57,63 +57,66 @@ function judgeEntry(given: GivenFacts, facts: AddressFacts, severity: Severity):
 function judgeEndpoints({ address, endpoints, port }: AddressFacts): Finding {
   const found = endpointsText(endpoints);
   const slow = endpoints.filter(({ connection }) => connection.kind === 'silent');
-  if (slow.length === 0) return well('connect', address, found);
+  if (slow.length === 0) return okFinding('connect', address, found);
   const change =
     `remove ${slow.map(({ ip }) => ip).join(', ')} from the DNS name, or open TCP port ${port} to ` +
     `it: clients that try it first have to wait for a timeout`;
-  return trouble('warn', 'connect', address, { found, change });
+  return problemFinding('warn', 'connect', address, { found, change });
 }
 
-function judgeService(given: GivenFacts, facts: AddressFacts, severity: Severity): Finding {
+function judgeService(given: BootstrapFacts, facts: AddressFacts, severity: Severity): Finding {
   const { address, service, answerers } = facts;
-  if (service === undefined) return well('service', address, 'not checked');
+  if (service === undefined) return okFinding('service', address, 'not checked');
   if (service.kind === 'older' || service.kind === 'restricted')
     return judgeUndescribed(given, service.kind, severity);
   if (service.kind !== 'relevo') {
-    const [found, change] = [strangerText(service), strangerAdvice(service)];
-    return trouble(severity, 'service', address, { found, change });
+    const [found, change] = [unexpectedServiceText(service), unexpectedServiceAdvice(service)];
+    return problemFinding(severity, 'service', address, { found, change });
   }
   const { node } = service;
   if (given.metadata === undefined) {
     const why = node.unready === '' ? '' : ` (${node.unready})`;
     const found = `${nodeText(node)} answers, but returns no cluster metadata: ${given.refusal}${why}`;
-    return trouble(severity, 'service', address, { found, change: uninformedAdvice(node) });
+    return problemFinding(severity, 'service', address, { found, change: uninformedAdvice(node) });
   }
   const ids = [...new Set([node.nodeId, ...answerers.map(({ nodeId }) => nodeId)])].toSorted(
     (a, b) => a - b,
   );
   if (ids.length > 1) {
     const found = `brokers ${ids.join(', ')} answer in turn; that is fine for a bootstrap address`;
-    return well('service', address, found);
+    return okFinding('service', address, found);
   }
   if (!node.roles.includes('broker')) {
     const brokers = given.metadata.brokers.map((broker) => broker.address).join(', ');
     const found = `${nodeText(node)} answers; it has cluster metadata, but no records`;
     const change = `use the brokers as bootstrap addresses, to keep load off the controllers: ${brokers}`;
-    return trouble('warn', 'service', address, { found, change });
+    return problemFinding('warn', 'service', address, { found, change });
   }
   const listener = node.advertised.length > 1 ? `, listener ${node.listener}` : '';
-  return well('service', address, `${nodeText(node)} of cluster ${node.clusterId}${listener}`);
+  return okFinding('service', address, `${nodeText(node)} of cluster ${node.clusterId}${listener}`);
 }
 
 function judgeUndescribed(
-  { address, metadata, refusal }: GivenFacts,
+  { address, metadata, refusal }: BootstrapFacts,
   kind: 'older' | 'restricted',
   severity: Severity,
 ): Finding {
   if (metadata === undefined) {
     const found = `a Relevo broker answers, but returns no cluster metadata: ${refusal}`;
-    return trouble(severity, 'service', address, { found, change: 'see the log of that broker' });
+    return problemFinding(severity, 'service', address, {
+      found,
+      change: 'see the log of that broker',
+    });
   }
   if (kind === 'restricted') {
     const skipped =
       'nodes, certificates and hidden topics are not checked without the rights of "acl allow --monitor"';
-    return well('service', address, `a broker of cluster ${metadata.clusterId}; ${skipped}`);
+    return okFinding('service', address, `a broker of cluster ${metadata.clusterId}; ${skipped}`);
   }
   const found =
     'a Relevo broker answers, but it is older than this program and does not report its id';
   const change = 'upgrade the broker; until then some checks are skipped';
-  return trouble('warn', 'service', address, { found, change });
+  return problemFinding('warn', 'service', address, { found, change });
 }
 
 const nodeText = ({ nodeId, roles }: NodeDescription): string =>
@@ -133,7 +136,7 @@ interface Advertised {
 }
 
 /** Checks the advertised broker addresses in the metadata that each bootstrap address has returned. */
-export function judgeAdvertised(facts: Facts): Finding[] {
+export function checkAdvertisedAddresses(facts: ClusterFacts): Finding[] {
   const told = new Map<string, Advertised>();
   for (const { address, metadata } of facts.given) {
     const service = facts.addresses.get(address)?.service;
@@ -149,7 +152,7 @@ export function judgeAdvertised(facts: Facts): Finding[] {
 }
 
 function judgeAdvertisedAddress(
-  facts: Facts,
+  facts: ClusterFacts,
   all: readonly Advertised[],
   advertised: Advertised,
 ): Finding {
@@ -159,23 +162,23 @@ function judgeAdvertisedAddress(
   const sharers = all.filter(
     (other) => other.broker.address === broker.address && other.broker.id !== broker.id,
   );
-  if (address === undefined) return well('advertised', subject, 'not checked');
+  if (address === undefined) return okFinding('advertised', subject, 'not checked');
   const wrong =
     (sharers.length > 0 ? sharedTrouble(facts, advertised, sharers) : undefined) ??
     reachTrouble(facts, advertised, address) ??
     identityTrouble(facts, advertised, address);
   // A fenced broker's bad address is only a warning: it leads no partitions that clients need.
   if (wrong !== undefined) {
-    return trouble(broker.fenced ? 'warn' : 'fail', 'advertised', subject, wrong);
+    return problemFinding(broker.fenced ? 'warn' : 'fail', 'advertised', subject, wrong);
   }
   return judgeListener(advertised, subject, address);
 }
 
 function sharedTrouble(
-  facts: Facts,
+  facts: ClusterFacts,
   advertised: Advertised,
   sharers: readonly Advertised[],
-): Trouble {
+): ProblemAndFix {
   const { broker } = advertised;
   const ids = [broker.id, ...sharers.map((other) => other.broker.id)].sort((a, b) => a - b);
   const found = `brokers ${ids.join(' and ')} advertise the same address`;
@@ -195,15 +198,15 @@ const others = (ids: readonly number[], id: number): string =>
   `broker ${ids.filter((other) => other !== id).join(', ')}`;
 
 function reachTrouble(
-  facts: Facts,
+  facts: ClusterFacts,
   advertised: Advertised,
   address: AddressFacts,
-): Trouble | undefined {
+): ProblemAndFix | undefined {
   const { broker } = advertised;
   const other = betterBeginning(facts, advertised);
   const own = setAdvertised(facts, advertised);
   const set = other === undefined ? own : `${other}; or ${own}`;
-  const noName = nameTrouble(address);
+  const noName = dnsFailureText(address);
   const fenced = broker.fenced ? ', and the broker is fenced' : '';
   if (noName !== undefined) {
     const found = `${noName}${fenced}`;
@@ -218,10 +221,10 @@ function reachTrouble(
     return { found, change: unconnectedAdvice(address, broker, other, own) };
   }
   const { service } = address;
-  if (service === undefined || isNode(service)) return undefined;
+  if (service === undefined || isRelevoNode(service)) return undefined;
   const mayBeRight = ['mute', 'closes', 'handshake', 'login', 'unchecked'].includes(service.kind);
-  const change = mayBeRight ? strangerAdvice(service) : set;
-  return { found: `${strangerText(service)}${fenced}`, change };
+  const change = mayBeRight ? unexpectedServiceAdvice(service) : set;
+  return { found: `${unexpectedServiceText(service)}${fenced}`, change };
 }
 
 /**
@@ -248,10 +251,10 @@ function unconnectedAdvice(
 
 /** Reports a problem if any connection to a broker's advertised address has reached a different broker. */
 function identityTrouble(
-  facts: Facts,
+  facts: ClusterFacts,
   advertised: Advertised,
   address: AddressFacts,
-): Trouble | undefined {
+): ProblemAndFix | undefined {
   const { broker, clusterId } = advertised;
   if (address.service?.kind !== 'relevo') return undefined;
   const foreign = clusterIds(address).filter((id) => id !== clusterId);
@@ -277,7 +280,7 @@ function judgeListener(
 ): Finding {
   const slow = endpoints.filter((endpoint) => !isConnected(endpoint));
   const also = slow.length === 0 ? '' : ` (${endpointsText(endpoints)})`;
-  if (service?.kind !== 'relevo') return well('advertised', subject, `reachable${also}`);
+  if (service?.kind !== 'relevo') return okFinding('advertised', subject, `reachable${also}`);
   const { advertised } = service.node;
   const known = advertised.map((one) => one.listener);
   if (listener !== '' && !known.includes(listener)) {
@@ -285,9 +288,9 @@ function judgeListener(
     const change =
       `use the same listener names on all brokers: add ${listener}:// to listener.grpc and ` +
       `advertised.grpc of broker ${broker.id}`;
-    return trouble('warn', 'advertised', subject, { found, change });
+    return problemFinding('warn', 'advertised', subject, { found, change });
   }
-  return well('advertised', subject, `reachable, broker ${broker.id} answers${also}`);
+  return okFinding('advertised', subject, `reachable, broker ${broker.id} answers${also}`);
 }
 
 const answeringIds = (address: AddressFacts | undefined): readonly number[] => {
@@ -304,7 +307,7 @@ const clusterIds = ({ service, answerers }: AddressFacts): readonly string[] => 
 // ------------------------------------------------------------------- names that are not advertised
 
 /** Reports each bootstrap address that differs from the address that its broker advertises. */
-export function judgeNames(facts: Facts): Finding[] {
+export function checkAddressMismatches(facts: ClusterFacts): Finding[] {
   return facts.given.flatMap((given) => {
     const entry = facts.addresses.get(given.address);
     if (entry?.service?.kind !== 'relevo' || answeringIds(entry).length > 1) return [];
@@ -316,7 +319,7 @@ export function judgeNames(facts: Facts): Finding[] {
 }
 
 function judgeName(
-  facts: Facts,
+  facts: ClusterFacts,
   address: string,
   node: NodeDescription,
   advertised: string,
@@ -329,7 +332,7 @@ function judgeName(
       `broker ${node.nodeId} advertises it for listener ${elsewhere.listener}, but it connects to ` +
       `listener ${node.listener}, which redirects clients to ${advertised}`;
     const change = `forward ${address} to the port that listener ${elsewhere.listener} of broker ${node.nodeId} has in its listener.grpc`;
-    return trouble(
+    return problemFinding(
       leadsTo(facts, advertised, node.nodeId) ? 'warn' : 'fail',
       'advertised-name',
       address,
@@ -340,15 +343,15 @@ function judgeName(
   const set = `advertised.grpc: ${withListener(node.advertised, node.listener, address)}`;
   if (leadsTo(facts, advertised, node.nodeId)) {
     const found = `${sent}, which is reachable from here (to keep clients at ${address}: ${set})`;
-    return well('advertised-name', address, found);
+    return okFinding('advertised-name', address, found);
   }
-  return trouble('fail', 'advertised-name', address, {
+  return problemFinding('fail', 'advertised-name', address, {
     found: `${sent}, but broker ${node.nodeId} cannot be reached there from this machine`,
     change: nameAdvice(facts, address, node),
   });
 }
 
-function nameAdvice(facts: Facts, address: string, node: NodeDescription): string {
+function nameAdvice(facts: ClusterFacts, address: string, node: NodeDescription): string {
   const { nodeId, listener, advertised } = node;
   const set = `set advertised.grpc of broker ${nodeId} to ${withListener(advertised, listener, address)}`;
   const other = betterBeginning(facts, node);
@@ -363,13 +366,16 @@ function nameAdvice(facts: Facts, address: string, node: NodeDescription): strin
 type OnListener = Pick<Advertised, 'clusterId' | 'listener'>;
 
 /** Whether any node of the cluster uses this listener as its inter-broker listener. */
-const isForPeers = (facts: Facts, { clusterId, listener }: OnListener): boolean =>
+const isForPeers = (facts: ClusterFacts, { clusterId, listener }: OnListener): boolean =>
   knownNodes(facts).some(
     ({ node }) => node.clusterId === clusterId && node.interBrokerListener === listener,
   );
 
 /** Suggests another listener whose advertised address is reachable from here. */
-function betterBeginning(facts: Facts, { clusterId, listener }: OnListener): string | undefined {
+function betterBeginning(
+  facts: ClusterFacts,
+  { clusterId, listener }: OnListener,
+): string | undefined {
   for (const looked of facts.addresses.values()) {
     if (looked.service?.kind !== 'relevo' || answeringIds(looked).length > 1) continue;
     const { node } = looked.service;
@@ -384,9 +390,9 @@ function betterBeginning(facts: Facts, { clusterId, listener }: OnListener): str
   return undefined;
 }
 
-const leadsTo = (facts: Facts, address: string, nodeId: number): boolean => {
+const leadsTo = (facts: ClusterFacts, address: string, nodeId: number): boolean => {
   const looked = facts.addresses.get(address);
-  if (!isNode(looked?.service)) return false;
+  if (!isRelevoNode(looked?.service)) return false;
   return looked?.service?.kind === 'older' || answeringIds(looked).every((id) => id === nodeId);
 };
 
@@ -402,7 +408,7 @@ const withListener = (
     .join(', ');
 
 /** Returns advice to fix a broker's `advertised.grpc`. It names a working address, if the doctor found one. */
-function setAdvertised(facts: Facts, { broker, listener, clusterId }: Advertised): string {
+function setAdvertised(facts: ClusterFacts, { broker, listener, clusterId }: Advertised): string {
   const { id } = broker;
   for (const looked of facts.addresses.values()) {
     const ids = answeringIds(looked);

@@ -1,23 +1,23 @@
 /** Checks the object store and the restore points. Writes work without them, so problems are only warnings. */
-import { scheduleText, sizesText } from '../backup/backup-view.ts';
+import { backupScheduleText, backupSizesText } from '../backup/backup-view.ts';
 import { bytesText, plural } from '../units.ts';
-import type { Facts } from './facts.ts';
-import { trouble, well, type Finding } from './findings.ts';
+import type { ClusterFacts } from './facts.ts';
+import { problemFinding, okFinding, type Finding } from './findings.ts';
 
 /** A backup is overdue after two backup intervals plus this time, as in the alert RelevoBackupOverdue. */
 const POINT_GRACE_MS = 600_000;
 const LAG_BYTES_MAX = 2 ** 30;
 
-export function judgeArchive({ given }: Facts): Finding[] {
+export function checkArchive({ given }: ClusterFacts): Finding[] {
   const answers = given.flatMap(({ archive }) => archive ?? []);
   const { status, failure, atMs = 0 } = answers.find((answer) => answer.status) ?? answers[0] ?? {};
   const warn = (found: string, change: string): Finding =>
-    trouble('warn', 'archive', 'cluster', { found, change });
+    problemFinding('warn', 'archive', 'cluster', { found, change });
   if (failure !== undefined)
     return [warn(failure, 'ask again, with more time: relevo backup status')];
   if (status === undefined || status.store === '') return [];
   const { store, problems, topics, lastPointMs, pointIntervalMs } = status;
-  const summary = `${store}: ${scheduleText(status, atMs)}; ${sizesText(topics)}`;
+  const summary = `${store}: ${backupScheduleText(status, atMs)}; ${backupSizesText(topics)}`;
   const isOverdue =
     pointIntervalMs > 0 &&
     lastPointMs > 0 &&
@@ -25,7 +25,7 @@ export function judgeArchive({ given }: Facts): Finding[] {
   const findings = [
     isOverdue
       ? warn(summary, 'a point is overdue; to see why: relevo backup create')
-      : well('archive', 'cluster', summary),
+      : okFinding('archive', 'cluster', summary),
     ...problems.map((problem) => warn(problem, 'remove the cause; the brokers keep trying')),
   ];
   const lagBytes = topics.reduce((sum, topic) => sum + topic.uploadLagBytes, 0);

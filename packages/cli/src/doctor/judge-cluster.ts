@@ -2,8 +2,8 @@
 import { TESTED_REPLICAS_PER_BROKER } from '@relevo/base/limits';
 import type { DescribeClusterResponse, QuorumVoter } from '@relevo/rpc/gen/client/admin';
 import type { ClusterMetadata, PartitionMetadata } from '@relevo/rpc/gen/client/metadata';
-import { knownNodes, firstMetadata, type Facts } from './facts.ts';
-import { trouble, well, type Finding } from './findings.ts';
+import { knownNodes, firstMetadata, type ClusterFacts } from './facts.ts';
+import { problemFinding, okFinding, type Finding } from './findings.ts';
 import { durationText, plural } from '../units.ts';
 
 /** A quorum voter counts as unresponsive after this time. It normally answers several times a second. */
@@ -15,7 +15,7 @@ const NAMED_MAX = 5;
 
 // -------------------------------------------------------------------------------------- cluster id
 
-export function judgeClusterId(facts: Facts): Finding[] {
+export function checkClusterId(facts: ClusterFacts): Finding[] {
   const byId = new Map<string, string[]>();
   for (const { address, metadata } of facts.given) {
     const service = facts.addresses.get(address)?.service;
@@ -28,17 +28,17 @@ export function judgeClusterId(facts: Facts): Finding[] {
     const brokers = firstMetadata(facts)?.brokers.map(({ id }) => id) ?? [];
     const listed = brokers.toSorted((a, b) => a - b).join(', ');
     const found = brokers.length === 0 ? only : `${only}, brokers ${listed}`;
-    return [well('cluster-id', 'cluster', found)];
+    return [okFinding('cluster-id', 'cluster', found)];
   }
   const told = [...byId].map(([id, addresses]) => `${id} (${addresses.join(', ')})`).join(', ');
   const found = `the given addresses belong to different clusters: ${told}`;
   const change = 'use the brokers of one cluster; see cluster.id of each broker';
-  return [trouble('fail', 'cluster-id', 'cluster', { found, change })];
+  return [problemFinding('fail', 'cluster-id', 'cluster', { found, change })];
 }
 
 // ------------------------------------------------------------------------------------------ quorum
 
-export function judgeQuorum(facts: Facts): Finding[] {
+export function checkQuorum(facts: ClusterFacts): Finding[] {
   const cluster = facts.given.find((given) => given.cluster !== undefined)?.cluster;
   if (cluster !== undefined && cluster.controllerId >= 0) return judgeVoters(cluster);
   const refusal = facts.given.find((given) => given.clusterRefusal !== undefined)?.clusterRefusal;
@@ -52,26 +52,26 @@ export function judgeQuorum(facts: Facts): Finding[] {
     const change =
       `check that the brokers can reach it at ${address} (controller.quorum.voters), and see its log; if it ` +
       'has just stopped, another controller takes over within seconds: run this again';
-    return [trouble('fail', 'quorum', 'cluster', { found, change })];
+    return [problemFinding('fail', 'quorum', 'cluster', { found, change })];
   }
   const found = `no active controller: ${refusal ?? 'none was elected'}`;
   const change =
     `start a majority of the controllers` +
     (voters.length === 0 ? '' : ` (controller.quorum.voters: ${voters.join(', ')})`);
-  return [trouble('fail', 'quorum', 'cluster', { found, change })];
+  return [problemFinding('fail', 'quorum', 'cluster', { found, change })];
 }
 
-export const isHeard = ({ silentForMs }: QuorumVoter): boolean =>
+export const isVoterResponsive = ({ silentForMs }: QuorumVoter): boolean =>
   silentForMs >= 0 && silentForMs <= VOTER_SILENT_MS;
 
 export const majorityOf = (voters: readonly QuorumVoter[]): number =>
   Math.floor(voters.length / 2) + 1;
 
 /** Without a controller majority, cluster metadata is no longer updated. */
-function hasNoMajority(facts: Facts): boolean {
+function hasNoMajority(facts: ClusterFacts): boolean {
   const cluster = facts.given.find((given) => given.cluster !== undefined)?.cluster;
   if (cluster !== undefined && cluster.controllerId >= 0) {
-    return cluster.voters.filter(isHeard).length < majorityOf(cluster.voters);
+    return cluster.voters.filter(isVoterResponsive).length < majorityOf(cluster.voters);
   }
   const refused = facts.given.some(({ clusterRefusal }) => clusterRefusal !== undefined);
   const seen = knownNodes(facts).some(({ node }) => node.controllerId >= 0);
@@ -84,7 +84,7 @@ function judgeVoters({
   controllerId,
   committedIndex,
 }: DescribeClusterResponse): Finding[] {
-  const heard = voters.filter(isHeard);
+  const heard = voters.filter(isVoterResponsive);
   const majority = majorityOf(voters);
   const spare = heard.length - majority;
   const found =
@@ -92,20 +92,20 @@ function judgeVoters({
     (spare < 0
       ? `a majority needs ${majority}`
       : `the quorum survives ${plural(spare, 'more failure', 'more failures')}`);
-  const silent = voters.filter((voter) => !isHeard(voter));
+  const silent = voters.filter((voter) => !isVoterResponsive(voter));
   const quorum = judgeMajority(voters.length, silent, found, spare);
   const behind = heard
     .map(({ id, matchIndex }) => ({ id, entries: committedIndex - matchIndex }))
     .filter(({ entries }) => entries > BEHIND_WARN);
   const lags = behind.map(({ id, entries }) =>
-    trouble('warn', 'quorum', `controller ${id}`, {
+    problemFinding('warn', 'quorum', `controller ${id}`, {
       found: `${plural(entries, 'entry', 'entries')} behind in the controller log`,
       change:
         'see its log, its disk and its network connection: it cannot take over until it has caught up',
     }),
   );
   const vacancies = vacantVotes.map((id) =>
-    trouble('warn', 'quorum', `controller ${id}`, {
+    problemFinding('warn', 'quorum', `controller ${id}`, {
       found: `it was decommissioned, and no node has taken its vote: the quorum has shrunk to ${plural(voters.length, 'voter')}`,
       change:
         'start a node with controller in process.roles, which then gets the vote; or keep the smaller quorum ' +
@@ -130,21 +130,21 @@ function judgeMajority(
       })
       .join(', ');
     const change = `start controller ${named}, or correct its address in controller.quorum.voters`;
-    return trouble(spare < 0 ? 'fail' : 'warn', 'quorum', 'cluster', { found, change });
+    return problemFinding(spare < 0 ? 'fail' : 'warn', 'quorum', 'cluster', { found, change });
   }
   if (count % 2 === 0) {
     const change =
       `an even number of voters tolerates no more failures than ${count - 1}: run ` +
       '"relevo cluster remove-voter ID" or "relevo cluster add-voter ID"';
-    return trouble('warn', 'quorum', 'cluster', { found, change });
+    return problemFinding('warn', 'quorum', 'cluster', { found, change });
   }
-  return well('quorum', 'cluster', found);
+  return okFinding('quorum', 'cluster', found);
 }
 
 // -------------------------------------------------------------------------------------- controller
 
 /** Checks that all nodes agree on the controller and on the voters, and have current metadata. */
-export function judgeController(facts: Facts): Finding[] {
+export function checkController(facts: ClusterFacts): Finding[] {
   const nodes = knownNodes(facts);
   if (nodes.length === 0) return [];
   const views = grouped(
@@ -156,7 +156,7 @@ export function judgeController(facts: Facts): Finding[] {
   const findings: Finding[] = [];
   if (views.size > 1) {
     findings.push(
-      trouble('warn', 'controller', 'cluster', {
+      problemFinding('warn', 'controller', 'cluster', {
         found: `the nodes see different controllers: ${viewsText(views)}`,
         change:
           'run this again: an election takes about a second; if this persists, some nodes cannot reach the ' +
@@ -168,12 +168,12 @@ export function judgeController(facts: Facts): Finding[] {
     const who =
       nodes.length === 1 ? `node ${nodes[0]?.node.nodeId}` : `all ${nodes.length} reachable nodes`;
     const found = `controller ${seen} is active according to ${who}`;
-    if (seen !== 'none') findings.push(well('controller', 'cluster', found));
+    if (seen !== 'none') findings.push(okFinding('controller', 'cluster', found));
   }
   const voters = grouped(nodes.map(({ node }) => [node.nodeId, node.voters.toSorted().join(', ')]));
   if (voters.size > 1) {
     findings.push(
-      trouble('warn', 'controller', 'cluster', {
+      problemFinding('warn', 'controller', 'cluster', {
         found: `the nodes know different voters: ${viewsText(voters)}`,
         change:
           'run this again: the voters may be changing; if this persists, correct the addresses in controller.quorum.voters',
@@ -183,13 +183,13 @@ export function judgeController(facts: Facts): Finding[] {
   return [...findings, ...judgeLag(facts)];
 }
 
-function judgeLag(facts: Facts): Finding[] {
+function judgeLag(facts: ClusterFacts): Finding[] {
   const nodes = knownNodes(facts);
   const newest = Math.max(...nodes.map(({ node }) => node.metadataIndex));
   return nodes
     .filter(({ node }) => newest - node.metadataIndex > BEHIND_WARN)
     .map(({ node }) =>
-      trouble('warn', 'controller', `broker ${node.nodeId}`, {
+      problemFinding('warn', 'controller', `broker ${node.nodeId}`, {
         found: `its cluster metadata is ${plural(newest - node.metadataIndex, 'entry', 'entries')} behind`,
         change: 'see its log: it may send clients to brokers that no longer lead',
       }),
@@ -213,7 +213,7 @@ interface NamedPartition extends PartitionMetadata {
   readonly topic: string;
 }
 
-export function judgePartitions(facts: Facts): Finding[] {
+export function checkPartitions(facts: ClusterFacts): Finding[] {
   const metadata = firstMetadata(facts);
   if (metadata === undefined) return [];
   const partitions = metadata.topics.flatMap((topic) =>
@@ -229,7 +229,7 @@ export function judgePartitions(facts: Facts): Finding[] {
   );
   if (partitions.length === 0)
     return [
-      well(
+      okFinding(
         'partitions',
         'cluster',
         isRestricted ? 'no topics that this user may see' : 'no topics yet',
@@ -243,7 +243,7 @@ export function judgePartitions(facts: Facts): Finding[] {
     ...judgeReplicaCounts(partitions),
   ];
   if (findings.length > 0) return findings;
-  return [well('partitions', 'cluster', `${all}: all in sync, led by preferred leaders`)];
+  return [okFinding('partitions', 'cluster', `${all}: all in sync, led by preferred leaders`)];
 }
 
 function judgeReplicaCounts(partitions: readonly PartitionMetadata[]): Finding[] {
@@ -253,7 +253,7 @@ function judgeReplicaCounts(partitions: readonly PartitionMetadata[]): Finding[]
   return [...counts]
     .filter(([, count]) => count > TESTED_REPLICAS_PER_BROKER)
     .map(([id, count]) =>
-      trouble('warn', 'partitions', `broker ${id}`, {
+      problemFinding('warn', 'partitions', `broker ${id}`, {
         found: `${count} replicas, and Relevo is tested with up to ${TESTED_REPLICAS_PER_BROKER}: failovers and restarts may be slow`,
         change: 'add brokers, or delete topics; max.broker.partitions sets a hard limit',
       }),
@@ -261,7 +261,7 @@ function judgeReplicaCounts(partitions: readonly PartitionMetadata[]): Finding[]
 }
 
 /** Warns that partition metadata is out of date if the controller quorum has lost its majority. */
-function judgeAge(facts: Facts, metadata: ClusterMetadata, all: string): Finding[] {
+function judgeAge(facts: ClusterFacts, metadata: ClusterMetadata, all: string): Finding[] {
   if (!hasNoMajority(facts)) return [];
   const gone = goneBrokers(facts, metadata);
   const also = gone.length === 0 ? '' : `; broker ${gone.join(', ')} cannot be reached from here`;
@@ -269,12 +269,12 @@ function judgeAge(facts: Facts, metadata: ClusterMetadata, all: string): Finding
   const change =
     'start a majority of the controllers (see quorum), then run this again: until then no new leaders ' +
     'are elected, and acks=all waits for replicas that are down';
-  return [trouble('warn', 'partitions', 'cluster', { found, change })];
+  return [problemFinding('warn', 'partitions', 'cluster', { found, change })];
 }
 
 /** Reports partitions whose leader, according to the metadata, is a broker that the doctor cannot reach. */
 function judgeLeaders(
-  facts: Facts,
+  facts: ClusterFacts,
   metadata: ClusterMetadata,
   partitions: readonly NamedPartition[],
 ): Finding[] {
@@ -284,26 +284,26 @@ function judgeLeaders(
   const leaders = sorted(led.map(({ leader }) => leader)).join(', ');
   const found =
     `${led.length} of ${plural(partitions.length, 'partition')} led by broker ${leaders}, which cannot be ` +
-    `reached from here, so they cannot be written or read: ${named(led)}`;
+    `reached from here, so they cannot be written or read: ${partitionNamesText(led)}`;
   const change =
     `start broker ${leaders}, or correct its advertised address (see advertised); if the broker has just ` +
     'stopped, other replicas take over within seconds: run this again';
-  return [trouble('fail', 'partitions', 'cluster', { found, change })];
+  return [problemFinding('fail', 'partitions', 'cluster', { found, change })];
 }
 
 /** Reports corrupt replicas that are still online. Only their brokers know them; the cluster metadata does not. */
-const judgeDamage = (facts: Facts, partitions: readonly NamedPartition[]): Finding[] =>
+const judgeDamage = (facts: ClusterFacts, partitions: readonly NamedPartition[]): Finding[] =>
   knownNodes(facts).flatMap(({ node: { nodeId, damagedReplicas } }) =>
     damagedReplicas.map((replica) => {
       const known = partitions.find(({ name }) => replica.startsWith(`${name}: `));
       const subject = `broker ${nodeId}`;
       if (known?.leader !== nodeId || known.isr.length > 1) {
-        return trouble('warn', 'partitions', subject, {
+        return problemFinding('warn', 'partitions', subject, {
           found: `it has a damaged replica of ${replica}`,
           change: 'check its disk, and run this again: it gets the records from another replica',
         });
       }
-      return trouble('fail', 'partitions', subject, {
+      return problemFinding('fail', 'partitions', subject, {
         found: `records cannot be read, because the only in-sync replica is damaged: ${replica}`,
         change:
           'check its disk, and start the brokers of the other replicas. If there are none, restore the ' +
@@ -313,7 +313,10 @@ const judgeDamage = (facts: Facts, partitions: readonly NamedPartition[]): Findi
   );
 
 /** Brokers that the cluster sees as alive, but that did not answer at any address we tried. */
-function goneBrokers(facts: Facts, { brokers, clusterId }: ClusterMetadata): readonly number[] {
+function goneBrokers(
+  facts: ClusterFacts,
+  { brokers, clusterId }: ClusterMetadata,
+): readonly number[] {
   const looks = [...facts.addresses.values()];
   const answering = new Set(
     looks.flatMap(({ service, answerers }) =>
@@ -339,7 +342,7 @@ const sorted = (ids: readonly number[]): readonly number[] =>
 type Problem = readonly ['warn' | 'fail', string, string, readonly NamedPartition[]];
 
 function problems(
-  facts: Facts,
+  facts: ClusterFacts,
   metadata: ClusterMetadata,
   partitions: readonly NamedPartition[],
 ): Finding[] {
@@ -401,8 +404,8 @@ function problems(
   return kinds
     .filter(([, , , ill]) => ill.length > 0)
     .map(([status, what, change, ill]) =>
-      trouble(status, 'partitions', 'cluster', {
-        found: `${ill.length} of ${plural(partitions.length, 'partition')} ${what}: ${named(ill)}`,
+      problemFinding(status, 'partitions', 'cluster', {
+        found: `${ill.length} of ${plural(partitions.length, 'partition')} ${what}: ${partitionNamesText(ill)}`,
         change,
       }),
     );
@@ -417,14 +420,14 @@ function howToLead(leaderless: readonly NamedPartition[], toLead: string | undef
   const ids = sorted(unusable.flatMap(({ offline }) => offline)).join(', ');
   const others = unusable.length < leaderless.length ? `; for the others: ${toLead}` : '';
   return (
-    `${named(unusable)}: every replica that is known to have all records is offline; the log of broker ` +
+    `${partitionNamesText(unusable)}: every replica that is known to have all records is offline; the log of broker ` +
     `${ids} says why and what to do ("a replica is offline")${others}`
   );
 }
 
 /** Returns advice on which brokers to start, so that these unhealthy partitions can recover. */
 function whoToStart(
-  facts: Facts,
+  facts: ClusterFacts,
   metadata: ClusterMetadata,
   partitions: readonly NamedPartition[],
 ): string {
@@ -443,7 +446,7 @@ function whoToStart(
   return `see the log of broker ${sorted(wanted).join(', ')}, which is running`;
 }
 
-export const named = (partitions: readonly { readonly name: string }[]): string => {
+export const partitionNamesText = (partitions: readonly { readonly name: string }[]): string => {
   const first = partitions.slice(0, NAMED_MAX).map(({ name }) => name);
   const more = partitions.length - first.length;
   return more > 0 ? `${first.join(', ')} and ${more} more` : first.join(', ');

@@ -1,13 +1,13 @@
 /** Reports that deletion by age is paused after a gap. */
 import { isoTime } from '../time.ts';
-import { knownNodes, type Facts } from './facts.ts';
-import { trouble, type Finding } from './findings.ts';
+import { knownNodes, type ClusterFacts } from './facts.ts';
+import { problemFinding, type Finding } from './findings.ts';
 
 const CHANGE =
   'if the time is wrong, correct the clocks. To end the pause: relevo config set backup.restore.pause.ms=0, ' +
   'then relevo config unset backup.restore.pause.ms. A higher value extends it';
 
-export function judgeExpiry(facts: Facts): Finding[] {
+export function checkExpiry(facts: ClusterFacts): Finding[] {
   const findings = new Map<string, Finding>();
   for (const { node } of knownNodes(facts)) {
     if (node.expiryPause === undefined) continue;
@@ -15,7 +15,7 @@ export function judgeExpiry(facts: Facts): Finding[] {
     const subject = untilMs === 0 ? `node ${node.nodeId}` : 'cluster';
     const until = untilMs === 0 ? 'a controller confirms the time' : isoTime(untilMs);
     const found = `deletion by age is paused until ${until}, because the time has jumped by more than a day after ${isoTime(heldMs)}`;
-    findings.set(subject, trouble('warn', 'expiry', subject, { found, change: CHANGE }));
+    findings.set(subject, problemFinding('warn', 'expiry', subject, { found, change: CHANGE }));
   }
   return [...findings.values()];
 }

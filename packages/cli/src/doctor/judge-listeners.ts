@@ -1,17 +1,17 @@
 /** The doctor's checks of the inter-broker listeners, and of how nodes authenticate each other. */
 import type { NodeDescription } from '@relevo/rpc/gen/client/metadata';
-import { knownNodes, type Facts, type KnownNode } from './facts.ts';
-import { trouble, well, type Finding } from './findings.ts';
-import { hostAndPort } from './reach.ts';
+import { knownNodes, type ClusterFacts, type KnownNode } from './facts.ts';
+import { problemFinding, okFinding, type Finding } from './findings.ts';
+import { parseHostPort } from './reach.ts';
 import { isLoopback } from './troubles.ts';
 
 // --------------------------------------------------------------------------------------- listeners
 
 /** Returns the nodes that report their listeners and how they authenticate peers. Older versions do not. */
-const reportingNodes = (facts: Facts): readonly KnownNode[] =>
+const reportingNodes = (facts: ClusterFacts): readonly KnownNode[] =>
   knownNodes(facts).filter(({ node }) => node.membership !== '');
 
-export function judgeListeners(facts: Facts): Finding[] {
+export function checkListeners(facts: ClusterFacts): Finding[] {
   const nodes = reportingNodes(facts);
   if (nodes.length === 0) return [];
   const findings = nodes.flatMap(({ node }) => [
@@ -20,7 +20,7 @@ export function judgeListeners(facts: Facts): Finding[] {
     ...insecureListeners(node),
   ]);
   if (findings.length > 0) return findings;
-  return [well('listeners', 'cluster', 'every node has a listener for the other nodes')];
+  return [okFinding('listeners', 'cluster', 'every node has a listener for the other nodes')];
 }
 
 /** Reports a node whose inter-broker listener does not accept calls from other nodes. */
@@ -31,12 +31,12 @@ function missingListener(node: NodeDescription): Finding[] {
     `other nodes connect to its listener "${dialled}", which only serves clients ` +
     `(cluster.listener.names: ${clusterListeners.join(', ') || 'none'})`;
   const change = `add "${dialled}" to cluster.listener.names of node ${nodeId}, or set inter.broker.listener.name to one of them`;
-  return [trouble('fail', 'listeners', `node ${nodeId}`, { found, change })];
+  return [problemFinding('fail', 'listeners', `node ${nodeId}`, { found, change })];
 }
 
 const insecureListeners = (node: NodeDescription): Finding[] =>
   node.insecureListeners.map((listener) =>
-    trouble('warn', 'listeners', `node ${node.nodeId}`, {
+    problemFinding('warn', 'listeners', `node ${node.nodeId}`, {
       found: `${listener} is NOT secure: it is plaintext, without TLS or authentication`,
       change:
         'set listener.security.protocol.map and ssl.certificate.location (docs/operating/security.md), or give the listener another name',
@@ -50,18 +50,18 @@ function wideListener(node: NodeDescription): Finding[] {
     ({ listener, address }) =>
       listener !== interBrokerListener &&
       clusterListeners.includes(listener) &&
-      !isLoopback(hostAndPort(address)?.host ?? ''),
+      !isLoopback(parseHostPort(address)?.host ?? ''),
   );
   if (wide.length === 0) return [];
   const names = wide.map(({ listener, address }) => `"${listener}" (${address})`).join(', ');
   const found = `its listener ${names} also accepts calls that only nodes make, but no node uses it`;
   const change = `remove it from cluster.listener.names of node ${nodeId}, so that it only serves clients`;
-  return [trouble('warn', 'listeners', `node ${nodeId}`, { found, change })];
+  return [problemFinding('warn', 'listeners', `node ${nodeId}`, { found, change })];
 }
 
 // ------------------------------------------------------------------------------------------ secret
 
-export function judgeSecret(facts: Facts): Finding[] {
+export function checkClusterSecret(facts: ClusterFacts): Finding[] {
   const nodes = reportingNodes(facts);
   if (nodes.length === 0) return [];
   const open = nodes.filter(({ node }) => node.membership === 'none');
@@ -71,33 +71,37 @@ export function judgeSecret(facts: Facts): Finding[] {
   const how = 'put the same cluster.secret.file on every node and restart the nodes one by one';
   if (open.length > 0 && open.length < nodes.length) {
     const found = `node ${ids(open)} has no secret but the others have one: they cannot work together`;
-    return [trouble('fail', 'secret', 'cluster', { found, change: `${how} (deploy/README.md)` })];
+    return [
+      problemFinding('fail', 'secret', 'cluster', { found, change: `${how} (deploy/README.md)` }),
+    ];
   }
   if (open.length > 0) {
     const isLocal = open.every(({ node }) => isOnLoopback(node));
     if (isLocal) {
       const found =
         'not set; the nodes only listen on this machine, so every local process can call them';
-      return [well('secret', 'cluster', found)];
+      return [okFinding('secret', 'cluster', found)];
     }
     const found =
       'not set: anyone who can reach a listener of the nodes can change or destroy the cluster';
-    return [trouble('fail', 'secret', 'cluster', { found, change: `${how} (deploy/README.md)` })];
+    return [
+      problemFinding('fail', 'secret', 'cluster', { found, change: `${how} (deploy/README.md)` }),
+    ];
   }
   if (auto.length > 0) {
     const found = `node ${ids(auto)} still accepts nodes without the secret (cluster.auth.required)`;
     const change =
       'when all nodes have the secret, remove cluster.auth.required from their configuration';
-    return [trouble('warn', 'secret', 'cluster', { found, change })];
+    return [problemFinding('warn', 'secret', 'cluster', { found, change })];
   }
   const proof = nodes.every(({ node }) => node.membership === 'certificate')
     ? 'certificates'
     : 'it';
-  return [well('secret', 'cluster', `the nodes authenticate each other with ${proof}`)];
+  return [okFinding('secret', 'cluster', `the nodes authenticate each other with ${proof}`)];
 }
 
 /** Whether the node advertises only loopback addresses on its listeners for other nodes. */
 const isOnLoopback = ({ advertised, clusterListeners }: NodeDescription): boolean =>
   advertised
     .filter(({ listener }) => clusterListeners.includes(listener))
-    .every(({ address }) => isLoopback(hostAndPort(address)?.host ?? ''));
+    .every(({ address }) => isLoopback(parseHostPort(address)?.host ?? ''));

@@ -1,24 +1,28 @@
 /** Checks the mirrors. Clients can use the cluster without them, so problems are only warnings. */
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import type { MirrorStatus } from '@relevo/rpc/gen/client/mirrors';
 import { plural } from '../units.ts';
-import type { Facts } from './facts.ts';
-import { trouble, well, type Finding } from './findings.ts';
+import type { ClusterFacts } from './facts.ts';
+import { problemFinding, okFinding, type Finding } from './findings.ts';
 
-export function judgeMirrors({ given }: Facts): Finding[] {
+export function checkMirrors({ given }: ClusterFacts): Finding[] {
   const mirrors = given.find((one) => one.mirrors)?.mirrors;
   const failure = given.find((one) => one.mirrorsFailure)?.mirrorsFailure;
   if (mirrors !== undefined || failure === undefined) return (mirrors ?? []).flatMap(judgeMirror);
   const found = `their state is unknown: ${failure}`;
-  return [trouble('warn', 'mirrors', 'cluster', { found, change: 'try: relevo mirror list' })];
+  return [
+    problemFinding('warn', 'mirrors', 'cluster', { found, change: 'try: relevo mirror list' }),
+  ];
 }
 
 function judgeMirror({ name, state, lag, problems, topics }: MirrorStatus): Finding[] {
   const findings: Finding[] = [];
   const warn = ([first, ...more]: readonly string[], change: string): void => {
     if (first === undefined) return;
-    const found = printable(more.length === 0 ? first : `${first} (and ${more.length} more)`);
-    findings.push(trouble('warn', 'mirrors', name, { found, change }));
+    const found = escapeControlCharacters(
+      more.length === 0 ? first : `${first} (and ${more.length} more)`,
+    );
+    findings.push(problemFinding('warn', 'mirrors', name, { found, change }));
   };
   const troubled = (isStopped: boolean): string[] =>
     topics
@@ -28,5 +32,5 @@ function judgeMirror({ name, state, lag, problems, topics }: MirrorStatus): Find
   warn(troubled(true), `to copy stopped topics again: relevo mirror resync ${name}`);
   warn([...problems, ...troubled(false)], `for details: relevo mirror status ${name}`);
   const summary = `${state}, ${plural(topics.length, 'topic')}, lag ${lag < 0 ? 'unknown' : lag}`;
-  return findings.length > 0 ? findings : [well('mirrors', name, summary)];
+  return findings.length > 0 ? findings : [okFinding('mirrors', name, summary)];
 }

@@ -1,8 +1,14 @@
 /** Checks each broker: whether it is ready, its version, its clock, its round-trip time. */
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import type { BrokerMetadata } from '@relevo/rpc/gen/client/metadata';
-import { knownNodes, firstMetadata, type Facts, type KnownNode, type Sample } from './facts.ts';
-import { trouble, well, type Finding } from './findings.ts';
+import {
+  knownNodes,
+  firstMetadata,
+  type ClusterFacts,
+  type KnownNode,
+  type ClockSample,
+} from './facts.ts';
+import { problemFinding, okFinding, type Finding } from './findings.ts';
 import { plural } from '../units.ts';
 
 /**
@@ -16,7 +22,7 @@ const ROUND_TRIP_WARN_MS = 100;
 
 // ----------------------------------------------------------------------------------------- serving
 
-export function judgeBrokers(facts: Facts): Finding[] {
+export function checkBrokers(facts: ClusterFacts): Finding[] {
   const brokers = firstMetadata(facts)?.brokers ?? [];
   if (brokers.length === 0) return [];
   const nodes = knownNodes(facts);
@@ -32,19 +38,19 @@ export function judgeBrokers(facts: Facts): Finding[] {
     .map(({ node }) => {
       const found = `offline replicas: ${node.offlineReplicas.join('; ')}`;
       const change = `see its log ("a replica is offline") for what to do about each`;
-      return trouble('warn', 'brokers', `broker ${node.nodeId}`, { found, change });
+      return problemFinding('warn', 'brokers', `broker ${node.nodeId}`, { found, change });
     });
   if (findings.length + offline.length > 0) return [...findings, ...offline];
-  return [well('brokers', 'cluster', `${plural(brokers.length, 'broker')}, none fenced`)];
+  return [okFinding('brokers', 'cluster', `${plural(brokers.length, 'broker')}, none fenced`)];
 }
 
-function judgeDegraded({ given }: Facts): Finding[] {
+function judgeDegraded({ given }: ClusterFacts): Finding[] {
   const brokers = given.find(({ cluster }) => cluster !== undefined)?.cluster?.brokers ?? [];
   return brokers
     .filter(({ degradation }) => degradation !== '')
     .map(({ id, degradation }) =>
-      trouble('warn', 'brokers', `broker ${id}`, {
-        found: `degraded: ${printable(degradation)}`,
+      problemFinding('warn', 'brokers', `broker ${id}`, {
+        found: `degraded: ${escapeControlCharacters(degradation)}`,
         change:
           'unless this is maintenance, check its disk, network and machine; stop no other broker meanwhile',
       }),
@@ -61,17 +67,17 @@ function judgeBroker({ id, fenced }: BrokerMetadata, unready: string | undefined
       unready === undefined
         ? `start it, or see its log: it has been silent for longer than broker.session.timeout.ms`
         : `see its log: it answers here, but it is starting, stopping or cut off from the controllers`;
-    return [trouble('warn', 'brokers', subject, { found, change })];
+    return [problemFinding('warn', 'brokers', subject, { found, change })];
   }
   if (unready === undefined || unready === '') return [];
   const found = `not ready: ${unready}`;
   const change = `see the log of broker ${id} and its /readyz (listener.http)`;
-  return [trouble('fail', 'brokers', subject, { found, change })];
+  return [problemFinding('fail', 'brokers', subject, { found, change })];
 }
 
 // ---------------------------------------------------------------------------------------- versions
 
-export function judgeVersions(facts: Facts): Finding[] {
+export function checkVersions(facts: ClusterFacts): Finding[] {
   const nodes = knownNodes(facts);
   const older = [...facts.addresses.values()].filter(({ service }) => service?.kind === 'older');
   const byVersion = new Map<string, string[]>();
@@ -85,16 +91,16 @@ export function judgeVersions(facts: Facts): Finding[] {
   const found = `brokers ${told}; this program ${facts.version}`;
   if (byVersion.size > 1) {
     const change = 'finish the rolling upgrade: bring all brokers to the same version';
-    return [trouble('warn', 'version', 'cluster', { found, change })];
+    return [problemFinding('warn', 'version', 'cluster', { found, change })];
   }
-  if (byVersion.has(facts.version)) return [well('version', 'cluster', found)];
+  if (byVersion.has(facts.version)) return [okFinding('version', 'cluster', found)];
   const change = "use clients with the brokers' version, or upgrade the brokers";
-  return [trouble('warn', 'version', 'cluster', { found, change })];
+  return [problemFinding('warn', 'version', 'cluster', { found, change })];
 }
 
 // ------------------------------------------------------------------------------------------ clocks
 
-export interface Skew {
+export interface ClockSkew {
   /** How far the broker's clock is ahead of this machine's; negative: behind. */
   readonly offsetMs: number;
   /** The maximum error of `offsetMs`, in either direction. */
@@ -105,7 +111,7 @@ export interface Skew {
  * Estimates a broker's clock skew as NTP does: it takes the call with the shortest round trip, and
  * assumes that the broker read its clock halfway through that call.
  */
-export function skewOf(samples: readonly Sample[]): Skew | undefined {
+export function estimateClockSkew(samples: readonly ClockSample[]): ClockSkew | undefined {
   const [best] = samples.toSorted((a, b) => a.roundTripMs - b.roundTripMs);
   if (best === undefined) return undefined;
   const { sentMs, roundTripMs, node } = best;
@@ -116,9 +122,9 @@ export function skewOf(samples: readonly Sample[]): Skew | undefined {
   };
 }
 
-export function judgeClocks(facts: Facts): Finding[] {
+export function checkClocks(facts: ClusterFacts): Finding[] {
   const skews = knownNodes(facts).flatMap(({ node, samples }) => {
-    const skew = skewOf(samples);
+    const skew = estimateClockSkew(samples);
     return skew === undefined ? [] : [{ id: node.nodeId, skew }];
   });
   const offsets = skews.map(({ skew }) => skew.offsetMs);
@@ -133,20 +139,23 @@ export function judgeClocks(facts: Facts): Finding[] {
  * Returns a finding for each clock that the nodes themselves take for wrong. Their reports do not
  * depend on this machine's clock, and cover controllers that clients cannot reach.
  */
-function judgeReportedClocks(facts: Facts): Map<number, Finding> {
+function judgeReportedClocks(facts: ClusterFacts): Map<number, Finding> {
   const brokers = firstMetadata(facts)?.brokers ?? [];
   const reports = knownNodes(facts).flatMap(({ node }) => node.wrongClocks);
   return new Map(
     reports.map(({ nodeId, problem, advice }) => {
       const subject = `${brokers.some(({ id }) => id === nodeId) ? 'broker' : 'node'} ${nodeId}`;
-      const text = { found: printable(problem), change: printable(advice) };
-      return [nodeId, trouble('fail', 'clock', subject, text)];
+      const text = {
+        found: escapeControlCharacters(problem),
+        change: escapeControlCharacters(advice),
+      };
+      return [nodeId, problemFinding('fail', 'clock', subject, text)];
     }),
   );
 }
 
 /** Reports a broker's clock skew. Set `ours` if all brokers' clocks agree, to blame this machine's clock instead. */
-function judgeClock(id: number, { offsetMs, uncertaintyMs }: Skew, ours: boolean): Finding {
+function judgeClock(id: number, { offsetMs, uncertaintyMs }: ClockSkew, ours: boolean): Finding {
   const subject = `broker ${id}`;
   const size = Math.abs(offsetMs);
   const way = offsetMs < 0 ? 'behind' : 'ahead of';
@@ -155,16 +164,19 @@ function judgeClock(id: number, { offsetMs, uncertaintyMs }: Skew, ours: boolean
       ? `its clock matches this machine's within ${uncertaintyMs} ms`
       : `its clock is ${size} ms ${way} this machine's (±${uncertaintyMs} ms)`;
   const certain = size - uncertaintyMs;
-  if (certain <= SKEW_WARN_MS) return well('clock', subject, found);
+  if (certain <= SKEW_WARN_MS) return okFinding('clock', subject, found);
   const change = ours
     ? "the brokers agree with each other: correct this machine's clock (NTP)"
     : `synchronize the clock of broker ${id}'s machine with NTP (chrony, systemd-timesyncd)`;
-  return trouble(certain > SKEW_FAIL_MS ? 'fail' : 'warn', 'clock', subject, { found, change });
+  return problemFinding(certain > SKEW_FAIL_MS ? 'fail' : 'warn', 'clock', subject, {
+    found,
+    change,
+  });
 }
 
 // ------------------------------------------------------------------------------------- round trips
 
-export const judgeRoundTrips = (facts: Facts): Finding[] =>
+export const checkRoundTrips = (facts: ClusterFacts): Finding[] =>
   knownNodes(facts).flatMap((known) => judgeRoundTrip(known));
 
 function judgeRoundTrip({ address, node, samples }: KnownNode): Finding[] {
@@ -175,10 +187,10 @@ function judgeRoundTrip({ address, node, samples }: KnownNode): Finding[] {
   const subject = `broker ${node.nodeId} at ${address}`;
   const calls = plural(sorted.length, 'call');
   const found = `minimum ${figure(min)}, median ${figure(median)} of ${calls}`;
-  if (median <= ROUND_TRIP_WARN_MS) return [well('round-trip', subject, found)];
+  if (median <= ROUND_TRIP_WARN_MS) return [okFinding('round-trip', subject, found)];
   const change =
     'run clients closer to the brokers, or check the load of the network and the broker';
-  return [trouble('warn', 'round-trip', subject, { found, change })];
+  return [problemFinding('warn', 'round-trip', subject, { found, change })];
 }
 
 const figure = (ms: number): string => `${ms.toFixed(ms < 10 ? 1 : 0)} ms`;

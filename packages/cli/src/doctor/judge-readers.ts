@@ -1,15 +1,15 @@
 /** Reports the groups and queues that do not move. It names no key, because its output is often shared. */
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import { shellArguments } from '@relevo/base/shell-words';
 import { problemsOf } from '@relevo/domain/reader-report';
 import type { DescribeGroupResponse } from '@relevo/rpc/gen/client/groups';
 import type { DescribeQueueResponse } from '@relevo/rpc/gen/client/queue-admin';
 import { problemLine, stallAdvice } from '../group/problem-view.ts';
 import { plural } from '../units.ts';
-import type { Facts } from './facts.ts';
-import { trouble, well, type Finding } from './findings.ts';
+import type { ClusterFacts } from './facts.ts';
+import { problemFinding, okFinding, type Finding } from './findings.ts';
 
-export function judgeReaders({ given }: Facts): Finding[] {
+export function checkReaders({ given }: ClusterFacts): Finding[] {
   const readers = given.find((each) => each.readers)?.readers;
   if (readers === undefined) return [];
   const { groups, queues, unexamined } = readers;
@@ -17,15 +17,17 @@ export function judgeReaders({ given }: Facts): Finding[] {
   return [
     ...[...groups].flatMap(([name, group]) => finding('group', name, whyGroupStands(group))),
     ...[...queues].flatMap(([name, queue]) => finding('queue', name, whyQueueStands(queue))),
-    ...(unexamined > 0 ? [well('readers', 'cluster', rest)] : []),
+    ...(unexamined > 0 ? [okFinding('readers', 'cluster', rest)] : []),
   ];
 }
 
 function finding(kind: 'group' | 'queue', name: string, why: string | undefined): Finding[] {
   if (why === undefined) return [];
-  const subject = `${kind} ${printable(name)}`;
+  const subject = `${kind} ${escapeControlCharacters(name)}`;
   const change = `see: relevo ${kind} describe ${shellArguments(name)}`;
-  return [trouble('warn', 'readers', subject, { found: printable(why), change })];
+  return [
+    problemFinding('warn', 'readers', subject, { found: escapeControlCharacters(why), change }),
+  ];
 }
 
 /** Prefers what the members report. Of Kafka's clients, only the brokers' view is known. */

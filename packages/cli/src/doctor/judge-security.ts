@@ -2,13 +2,13 @@
 import type { NodeDescription } from '@relevo/rpc/gen/client/metadata';
 import { deadLetterText } from '../security/affected-queues.ts';
 import { isoTime } from '../time.ts';
-import { knownNodes, type Facts } from './facts.ts';
-import { trouble, well, type Finding } from './findings.ts';
+import { knownNodes, type ClusterFacts } from './facts.ts';
+import { problemFinding, okFinding, type Finding } from './findings.ts';
 
 /** The doctor warns this long before a certificate expires. Automatic renewal normally happens 30 days before. */
 const EXPIRY_WARNING_MS = 14 * 86_400_000;
 
-export function judgeCertificates(facts: Facts): Finding[] {
+export function checkCertificates(facts: ClusterFacts): Finding[] {
   const all = knownNodes(facts).flatMap(({ node }) =>
     node.certificates.map((one) => ({ ...one, node })),
   );
@@ -17,7 +17,7 @@ export function judgeCertificates(facts: Facts): Finding[] {
     if (leftMs > EXPIRY_WARNING_MS) return [];
     const [what, setting] =
       kind === 'ca' ? ['CA', 'ssl.ca.location'] : ['certificate', 'ssl.certificate.location'];
-    return trouble(leftMs > 0 ? 'warn' : 'fail', 'certificates', `node ${node.nodeId}`, {
+    return problemFinding(leftMs > 0 ? 'warn' : 'fail', 'certificates', `node ${node.nodeId}`, {
       found: `its ${what} ${leftMs > 0 ? 'expires' : 'has expired'} at ${isoTime(expiresMs)}`,
       change: `put a new one into the file of ${setting}; the node reads it without a restart`,
     });
@@ -25,7 +25,7 @@ export function judgeCertificates(facts: Facts): Finding[] {
   for (const { node } of knownNodes(facts)) {
     if (node.tlsRefusal === '') continue;
     findings.push(
-      trouble('warn', 'certificates', `node ${node.nodeId}`, {
+      problemFinding('warn', 'certificates', `node ${node.nodeId}`, {
         found: `its changed TLS files are not used: ${node.tlsRefusal}`,
         change: 'correct them before the next restart, which uses them as they are',
       }),
@@ -33,10 +33,10 @@ export function judgeCertificates(facts: Facts): Finding[] {
   }
   if (all.length === 0 || findings.length > 0) return findings;
   const firstMs = Math.min(...all.map(({ expiresMs }) => expiresMs));
-  return [well('certificates', 'cluster', `valid until ${isoTime(firstMs)}`)];
+  return [okFinding('certificates', 'cluster', `valid until ${isoTime(firstMs)}`)];
 }
 
-export function judgeRights(facts: Facts): Finding[] {
+export function checkRights(facts: ClusterFacts): Finding[] {
   const nodes = knownNodes(facts).map(({ node }) => node);
   const warn = (
     holds: (node: NodeDescription) => boolean,
@@ -46,7 +46,7 @@ export function judgeRights(facts: Facts): Finding[] {
     const ids = nodes.filter(holds).map(({ nodeId }) => nodeId);
     return ids.length === 0
       ? []
-      : [trouble('warn', 'rights', `node ${ids.join(', ')}`, { found, change })];
+      : [problemFinding('warn', 'rights', `node ${ids.join(', ')}`, { found, change })];
   };
   const isEnforced = nodes.some(({ aclMode }) => aclMode === 'enforce');
   const findings = [
@@ -66,17 +66,19 @@ export function judgeRights(facts: Facts): Finding[] {
       'give all nodes the same security settings',
     ),
   ];
-  return isEnforced && findings.length === 0 ? [well('rights', 'cluster', 'enforced')] : findings;
+  return isEnforced && findings.length === 0
+    ? [okFinding('rights', 'cluster', 'enforced')]
+    : findings;
 }
 
-export function judgeDeadLetters({ given }: Facts): Finding[] {
+export function checkDeadLetterRights({ given }: ClusterFacts): Finding[] {
   const all = given.find((one) => one.deadLetterRights !== undefined)?.deadLetterRights ?? [];
   const again =
     'set errors.deadletterqueue.topic.name again with "relevo queue alter", as the user whose rights should count';
   return all
     .filter(({ user, allowed }) => user === '' || !allowed)
     .map((right) =>
-      trouble('warn', 'rights', `queue ${right.queue}`, {
+      problemFinding('warn', 'rights', `queue ${right.queue}`, {
         found: `it ${deadLetterText(right)}`,
         change: right.user === '' ? again : `grant that with "relevo acl allow", or ${again}`,
       }),

@@ -7,9 +7,9 @@ import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import type { QuorumVoter, TopicDescription } from '@relevo/rpc/gen/client/admin';
 import type { PartitionMetadata } from '@relevo/rpc/gen/client/metadata';
 import { plural } from '../units.ts';
-import { hasZones, knownNodes, type Facts } from './facts.ts';
-import { trouble, well, type Finding, type Trouble } from './findings.ts';
-import { isHeard, majorityOf, named } from './judge-cluster.ts';
+import { hasZones, knownNodes, type ClusterFacts } from './facts.ts';
+import { problemFinding, okFinding, type Finding, type ProblemAndFix } from './findings.ts';
+import { isVoterResponsive, majorityOf, partitionNamesText } from './judge-cluster.ts';
 
 const USUAL_REPLICAS = 3;
 const COORDINATORS: ReadonlyMap<string, string> = new Map([
@@ -32,12 +32,12 @@ interface Partition extends PartitionMetadata, RackRule {
 /** Returns the zone of a node, or an empty string if it is unknown. */
 type ZoneOf = (node: number) => string;
 
-export function judgeZones(facts: Facts): Finding[] {
+export function checkZones(facts: ClusterFacts): Finding[] {
   const answers = facts.given.filter(({ zones }) => zones !== undefined);
   const { zones, cluster } = answers.find((one) => !one.zones?.failure) ?? answers[0] ?? {};
   if (zones === undefined || cluster === undefined) return [];
   const warn = (found: string, change: string): Finding =>
-    trouble('warn', 'zones', 'cluster', { found, change });
+    problemFinding('warn', 'zones', 'cluster', { found, change });
   if (zones.failure !== undefined && hasZones(cluster)) {
     const found = `what the loss of a zone would do is unknown: ${zones.failure}`;
     return [warn(found, 'run this again, as a user who may describe the settings of all topics')];
@@ -55,7 +55,7 @@ export function judgeZones(facts: Facts): Finding[] {
     partitions.filter((each) => each.leader >= 0 && !spansRacks(each.isr.map(brokerId), each)),
     'fewer zones are in sync than min.insync.racks, so writes with acks=all are rejected by',
     'start the brokers of the other zones, check their broker.rack, or lower min.insync.racks for now',
-  ).map((shortage) => trouble('fail', 'zones', 'cluster', shortage));
+  ).map((shortage) => problemFinding('fail', 'zones', 'cluster', shortage));
   if (!hasZones(cluster)) return shortages;
   const verdicts = [...new Set(ids.map(zoneOf))].sort().flatMap((zone) => {
     const members = `node ${ids.filter((id) => zoneOf(id) === zone).join(', ')}`;
@@ -70,9 +70,10 @@ export function judgeZones(facts: Facts): Finding[] {
       ...quorumRisk(voters, zone, zoneOf),
       ...partitionRisks(partitions, zone, zoneOf),
     ];
-    if (risks.length > 0) return risks.map((risk) => trouble('warn', 'zones', subject, risk));
+    if (risks.length > 0)
+      return risks.map((risk) => problemFinding('warn', 'zones', subject, risk));
     const left = brokers.filter(({ rack, fenced }) => rack !== zone && !fenced).length;
-    return well('zones', subject, safeZoneText(left, partitions));
+    return okFinding('zones', subject, safeZoneText(left, partitions));
   });
   return [...shortages, ...verdicts];
 }
@@ -107,9 +108,9 @@ function partitionsOf(
   });
 }
 
-function quorumRisk(voters: readonly QuorumVoter[], zone: string, zoneOf: ZoneOf): Trouble[] {
+function quorumRisk(voters: readonly QuorumVoter[], zone: string, zoneOf: ZoneOf): ProblemAndFix[] {
   const others = voters.filter(({ id }) => zoneOf(id) !== zone);
-  const left = others.filter(isHeard).length;
+  const left = others.filter(isVoterResponsive).length;
   const majority = majorityOf(voters);
   if (left >= majority) return [];
   const loss = voters.length - others.length >= majority ? ', and could lose metadata' : '';
@@ -121,7 +122,11 @@ function quorumRisk(voters: readonly QuorumVoter[], zone: string, zoneOf: ZoneOf
   return [{ found, change }];
 }
 
-function partitionRisks(partitions: readonly Partition[], zone: string, zoneOf: ZoneOf): Trouble[] {
+function partitionRisks(
+  partitions: readonly Partition[],
+  zone: string,
+  zoneOf: ZoneOf,
+): ProblemAndFix[] {
   const isInside = (id: number): boolean => zoneOf(id) === zone;
   const suffice = (ids: readonly number[], partition: Partition): boolean =>
     isEnoughInSync(ids.map(brokerId), partition.minReplicas, partition);
@@ -152,10 +157,10 @@ function partitionRisks(partitions: readonly Partition[], zone: string, zoneOf: 
   ];
 }
 
-function riskTo(partitions: readonly Partition[], what: string, change: string): Trouble[] {
+function riskTo(partitions: readonly Partition[], what: string, change: string): ProblemAndFix[] {
   if (partitions.length === 0) return [];
   const services = [...new Set(partitions.flatMap(({ topic }) => COORDINATORS.get(topic) ?? []))];
   const also = services.length === 0 ? '' : `, with coordinators of ${listText(services, 'and')}`;
-  const found = `${what} ${plural(partitions.length, 'partition')}${also}: ${named(partitions)}`;
+  const found = `${what} ${plural(partitions.length, 'partition')}${also}: ${partitionNamesText(partitions)}`;
   return [{ found, change }];
 }

@@ -4,24 +4,24 @@
  */
 import { performance } from 'node:perf_hooks';
 
-export const RESOLVE_MS = 2000;
-export const CONNECT_MS = 1500;
+export const DNS_TIMEOUT_MS = 2000;
+export const TCP_CONNECT_TIMEOUT_MS = 1500;
 /** The timeout of one gRPC call. */
-export const CALL_MS = 2000;
+export const CALL_TIMEOUT_MS = 2000;
 /** The time limit for finding out what listens on a port that is not Relevo's. */
-export const RECOGNISE_MS = 3000;
+export const IDENTIFY_TIMEOUT_MS = 3000;
 /** The time limit for all clock and round-trip samples of one broker. */
-export const SAMPLING_MS = 2000;
+export const SAMPLING_TIMEOUT_MS = 2000;
 /** How long the doctor reads partitions with a single in-sync replica, to uncover corrupt records. */
-export const READING_MS = 1000;
+export const READ_TIMEOUT_MS = 1000;
 /** The time limit for the first answer from a port that speaks TLS or HTTP/2. */
-export const FIRST_CALL_MS = 11_000;
-export const RUN_MS = 12_000;
+export const FIRST_CALL_TIMEOUT_MS = 11_000;
+export const RUN_TIMEOUT_MS = 12_000;
 /** On a slow network, the doctor's overall deadline is extended by this multiple of the measured connect time. */
 const CONNECTIONS_IN_A_ROW = 8;
 
 /** How many times each broker's clock and round-trip time are measured. */
-export const SAMPLES = 6;
+export const CLOCK_SAMPLES = 6;
 export const FURTHER_CONNECTIONS = 3;
 /** At most this many IP addresses of one name are tried. */
 export const IPS_MAX = 8;
@@ -36,11 +36,12 @@ export class Deadline {
 
   /** Records how long connecting took. If it was slow, all later timeouts are extended by that time. */
   connectedIn(tookMs: number): void {
-    if (tookMs > CALL_MS / 2) this.#connectMs = Math.max(this.#connectMs, Math.ceil(tookMs));
+    if (tookMs > CALL_TIMEOUT_MS / 2)
+      this.#connectMs = Math.max(this.#connectMs, Math.ceil(tookMs));
   }
 
   /** Returns a step's timeout: `wantedMs` plus extra time on a slow link, capped by the deadline of the whole run. */
-  left(wantedMs: number): number {
+  timeoutFor(wantedMs: number): number {
     const endMs = this.#endMs + CONNECTIONS_IN_A_ROW * this.#connectMs;
     return Math.max(1, Math.min(wantedMs + this.#connectMs, endMs - performance.now()));
   }

@@ -8,7 +8,7 @@ import type { TopicMetadata } from '@relevo/rpc/gen/client/metadata';
 import { Deadline } from './limits.ts';
 
 /** Reads the partitions whose only in-sync replica is on `nodeId`. Returns whether there are such partitions. */
-export async function readOnlyCopies(
+export async function readSoleReplicas(
   channel: Channel,
   nodeId: number,
   topics: readonly TopicMetadata[],
@@ -25,7 +25,7 @@ export async function readOnlyCopies(
   });
   const deadline = new Deadline(limitMs);
   for (const request of requests) {
-    const leftMs = deadline.left(limitMs);
+    const leftMs = deadline.timeoutFor(limitMs);
     if (leftMs <= 1) break;
     await new Promise<void>((resolve) => {
       const timer = setTimeout(() => {

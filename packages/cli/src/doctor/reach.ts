@@ -1,7 +1,7 @@
 /** Name lookups and TCP connections with a time limit. */
 import { lookup } from 'node:dns/promises';
 import { connect, isIP } from 'node:net';
-import type { Connection, Resolution } from './facts.ts';
+import type { ConnectionResult, DnsResolution } from './facts.ts';
 
 export interface HostPort {
   readonly host: string;
@@ -9,21 +9,21 @@ export interface HostPort {
 }
 
 /** Parses `host:port` or `[v6 address]:port`; undefined if it is neither. */
-export function hostAndPort(address: string): HostPort | undefined {
+export function parseHostPort(address: string): HostPort | undefined {
   const parts = /^(?:\[([^\]\s]+)\]|([^:[\]\s/]+)):(\d{1,5})$/.exec(address);
   const host = parts?.[1] ?? parts?.[2];
   const port = Number(parts?.[3]);
   return host === undefined || port < 1 || port > 65_535 ? undefined : { host, port };
 }
 
-export const joined = (host: string, port: number): string =>
+export const formatHostPort = (host: string, port: number): string =>
   host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 
 /** All IP addresses of `host` from this machine's resolver. */
-export async function resolveHost(host: string, limitMs: number): Promise<Resolution> {
+export async function resolveHost(host: string, limitMs: number): Promise<DnsResolution> {
   if (isIP(host) !== 0) return { kind: 'resolved', ips: [host] };
   let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<Resolution>((resolve) => {
+  const late = new Promise<DnsResolution>((resolve) => {
     timer = setTimeout(() => resolve({ kind: 'silent', waitedMs: Math.round(limitMs) }), limitMs);
   });
   try {
@@ -33,7 +33,7 @@ export async function resolveHost(host: string, limitMs: number): Promise<Resolu
   }
 }
 
-async function lookUp(host: string): Promise<Resolution> {
+async function lookUp(host: string): Promise<DnsResolution> {
   try {
     const found = await lookup(host, { all: true });
     return { kind: 'resolved', ips: [...new Set(found.map(({ address }) => address))] };
@@ -49,10 +49,14 @@ async function lookUp(host: string): Promise<Resolution> {
 const NO_ROUTE = new Set(['EHOSTUNREACH', 'ENETUNREACH', 'EHOSTDOWN', 'ENETDOWN', 'EADDRNOTAVAIL']);
 
 /** Opens a connection and closes it again. */
-export function tryConnection(ip: string, port: number, limitMs: number): Promise<Connection> {
+export function tryConnection(
+  ip: string,
+  port: number,
+  limitMs: number,
+): Promise<ConnectionResult> {
   return new Promise((resolve) => {
     const socket = connect({ host: ip, port });
-    const settle = (connection: Connection): void => {
+    const settle = (connection: ConnectionResult): void => {
       clearTimeout(timer);
       socket.destroy();
       resolve(connection);

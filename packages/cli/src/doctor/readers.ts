@@ -3,7 +3,7 @@ import type { Method } from '@relevo/base/ports';
 import { GroupAdminService } from '@relevo/rpc/gen/client/groups';
 import { QueueAdminService } from '@relevo/rpc/gen/client/queue-admin';
 import type { ReaderFacts } from './facts.ts';
-import { CALL_MS, Deadline } from './limits.ts';
+import { CALL_TIMEOUT_MS, Deadline } from './limits.ts';
 
 /** How many groups are described at a time. Each description asks the leaders of the group's partitions. */
 const AT_ONCE = 20;
@@ -16,13 +16,13 @@ type Ask = <Request, Response>(
 ) => Promise<Response | undefined>;
 
 /** Describes as many as the time of two calls allows, and counts the rest. */
-export async function askReaders(ask: Ask): Promise<ReaderFacts> {
-  const deadline = new Deadline(2 * CALL_MS);
-  const listed = await ask(GroupAdminService.listGroups, { states: [] }, CALL_MS);
+export async function describeReaders(ask: Ask): Promise<ReaderFacts> {
+  const deadline = new Deadline(2 * CALL_TIMEOUT_MS);
+  const listed = await ask(GroupAdminService.listGroups, { states: [] }, CALL_TIMEOUT_MS);
   const busy = listed?.groups.filter(({ members }) => members > 0) ?? [];
   const [groups, queues]: [ReaderFacts['groups'], ReaderFacts['queues']] = [new Map(), new Map()];
-  for (let at = 0; at < busy.length && deadline.left(CALL_MS) > 1; at += AT_ONCE) {
-    const limitMs = deadline.left(CALL_MS);
+  for (let at = 0; at < busy.length && deadline.timeoutFor(CALL_TIMEOUT_MS) > 1; at += AT_ONCE) {
+    const limitMs = deadline.timeoutFor(CALL_TIMEOUT_MS);
     const described = busy.slice(at, at + AT_ONCE).map(async ({ group, type }) => {
       if (type === 'share') {
         const queue = await ask(QueueAdminService.describeQueue, { group }, limitMs);

@@ -5,14 +5,14 @@
 import { connect, isIP, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import {
-  HTTP2_QUESTION,
-  KAFKA_QUESTION,
-  isHttp2Answer,
-  isKafkaAnswer,
+  HTTP2_PROBE,
+  KAFKA_PROBE,
+  isHttp2Response,
+  isKafkaResponse,
 } from '@relevo/runtime/protocol-questions';
 import { asError } from '../exit-codes.ts';
-import type { Stranger } from './facts.ts';
-import { joined } from './reach.ts';
+import type { UnexpectedService } from './facts.ts';
+import { formatHostPort } from './reach.ts';
 
 export interface Endpoint {
   /** The host name as given; sent in the TLS handshake. */
@@ -28,20 +28,20 @@ const SAID_LENGTH_MAX = 80;
 const TLS_ALERT = 21;
 
 /** Identifies the service at a port. `grpcSaid` is the error of a gRPC call, if the server itself sent it. */
-export async function recognise(
+export async function identifyService(
   endpoint: Endpoint,
   grpcSaid: string | undefined,
   limitMs: number,
-): Promise<Stranger> {
+): Promise<UnexpectedService> {
   const [answer, protocol, kafka, ready] = await Promise.all([
-    exchange(endpoint, HTTP2_QUESTION, limitMs),
+    exchange(endpoint, HTTP2_PROBE, limitMs),
     tlsProtocol(endpoint, limitMs),
-    exchange(endpoint, KAFKA_QUESTION, limitMs),
+    exchange(endpoint, KAFKA_PROBE, limitMs),
     readiness(endpoint, limitMs),
   ]);
   const { bytes } = answer;
   if (protocol !== undefined) return { kind: 'tls', protocol };
-  if (isHttp2Answer(bytes)) {
+  if (isHttp2Response(bytes)) {
     return grpcSaid === undefined ? { kind: 'http2' } : { kind: 'grpc', said: grpcSaid };
   }
   if (/^HTTP\/1\.[01] /.test(bytes.toString('latin1'))) {
@@ -49,7 +49,7 @@ export async function recognise(
   }
   if (ready) return { kind: 'http', said: 'HTTP/1.1', ofRelevo: true };
   if (bytes[0] === TLS_ALERT && bytes[1] === 3) return { kind: 'tls', protocol: '' };
-  if (isKafkaAnswer(kafka.bytes)) return { kind: 'kafka' };
+  if (isKafkaResponse(kafka.bytes)) return { kind: 'kafka' };
   const other = bytes.length > 0 ? bytes : kafka.bytes;
   if (other.length > 0) return { kind: 'other', said: firstLine(other) };
   return { kind: answer.closed ? 'closes' : 'mute' };
@@ -126,7 +126,7 @@ function tlsProtocol({ host, ip, port }: Endpoint, limitMs: number): Promise<str
 async function readiness({ ip, port }: Endpoint, limitMs: number): Promise<boolean> {
   try {
     const signal = AbortSignal.timeout(limitMs);
-    const response = await fetch(`http://${joined(ip, port)}/readyz`, { signal });
+    const response = await fetch(`http://${formatHostPort(ip, port)}/readyz`, { signal });
     const answer: unknown = await response.json();
     if (typeof answer !== 'object' || answer === null || !('status' in answer)) return false;
     return answer.status === 'ok' || answer.status === 'failing';

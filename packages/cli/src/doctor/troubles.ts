@@ -1,10 +1,10 @@
 /** The doctor's messages about an address at which no Relevo node can be reached, with advice on fixing it. */
-import type { AddressFacts, Endpoint, Service, Stranger } from './facts.ts';
+import type { AddressFacts, Endpoint, DetectedService, UnexpectedService } from './facts.ts';
 
 export const isLoopback = (host: string): boolean => /^(localhost|127\..*|::1)$/i.test(host);
 
 /** Returns a message that says why the DNS lookup of the host failed, or undefined if it succeeded. */
-export function nameTrouble({ host, resolution }: AddressFacts): string | undefined {
+export function dnsFailureText({ host, resolution }: AddressFacts): string | undefined {
   switch (resolution.kind) {
     case 'resolved':
       return resolution.ips.length > 0 ? undefined : `the name ${host} has no address`;
@@ -60,11 +60,13 @@ export function connectionAdvice({ host, port, endpoints }: AddressFacts): strin
   return 'check the network between this machine and that address';
 }
 
-export const isNode = (service: Service | undefined): service is Exclude<Service, Stranger> =>
+export const isRelevoNode = (
+  service: DetectedService | undefined,
+): service is Exclude<DetectedService, UnexpectedService> =>
   service?.kind === 'relevo' || service?.kind === 'older' || service?.kind === 'restricted';
 
 /** Describes, for the user, the service that was found on a port instead of a usable Relevo node. */
-export function strangerText(stranger: Stranger): string {
+export function unexpectedServiceText(stranger: UnexpectedService): string {
   switch (stranger.kind) {
     case 'grpc':
       return `a gRPC server answers that is not a Relevo broker (${stranger.said})`;
@@ -92,7 +94,7 @@ export function strangerText(stranger: Stranger): string {
   }
 }
 
-export function strangerAdvice(stranger: Stranger): string {
+export function unexpectedServiceAdvice(stranger: UnexpectedService): string {
   switch (stranger.kind) {
     case 'http':
       return stranger.ofRelevo

@@ -1,5 +1,5 @@
 /** Shows groups as text, for `group describe` and `group lag`. */
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import type {
   DescribedGroup,
   DescribedGroupPartition,
@@ -7,17 +7,17 @@ import type {
   Rebalance,
 } from '@relevo/client';
 import {
-  blockers,
+  blockingTransactions,
   lagText,
   lagTimeText,
   totalLag,
   type ReportedLag,
 } from '@relevo/domain/group-lag';
 import { problemsOf } from '@relevo/domain/reader-report';
-import { table } from '../output.ts';
+import { formatTable } from '../output.ts';
 import type { Style } from '../style.ts';
-import { count, durationText, plural } from '../units.ts';
-import { reportLines, reportNotes } from './problem-view.ts';
+import { formatCount, durationText, plural } from '../units.ts';
+import { memberProblemLines, memberNotes } from './problem-view.ts';
 
 /** How many characters of a member's UUID are shown. That is enough to tell the members of a group apart. */
 const ID_LENGTH = 8;
@@ -46,18 +46,18 @@ function headline(group: DescribedGroup, style: Style): string {
   const other = type === 'offsets' ? 'only committed offsets' : `${type} group`;
   const kind = type === 'consumer' ? `epoch ${epoch}, ${assignor} assignor` : other;
   const who = plural(members.length, 'member');
-  return `${style.bold(name)}: ${stateText(state, style)}, ${who}, ${kind}, coordinated by broker ${coordinator}`;
+  return `${style.bold(name)}: ${groupStateText(state, style)}, ${who}, ${kind}, coordinated by broker ${coordinator}`;
 }
 
-export const stateText = (state: string, style: Style): string =>
+export const groupStateText = (state: string, style: Style): string =>
   state === 'Stable' || state === 'Empty' ? state : style.yellow(state);
 
 function membersTable({ members }: DescribedGroup, nowMs: number, style: Style): string {
   if (members.length === 0) return '';
-  return table(
+  return formatTable(
     ['member', 'host', 'partitions', 'joined', 'last heartbeat', ''],
     members.map((member) => [
-      nameOf(member),
+      memberDisplayName(member),
       member.host,
       member.owned.length,
       `${durationText(Math.max(0, nowMs - member.joinedMs))} ago`,
@@ -69,7 +69,7 @@ function membersTable({ members }: DescribedGroup, nowMs: number, style: Style):
 }
 
 /** Returns a member's instance id, or else the start of its long random id. Commands accept both. */
-export const nameOf = ({ memberId, instanceId }: DescribedMember): string =>
+export const memberDisplayName = ({ memberId, instanceId }: DescribedMember): string =>
   instanceId ?? shortId(memberId);
 
 /** Shortens a member id for display, by cutting the UUID at its end to the first few characters. */
@@ -88,7 +88,7 @@ function memberNote({ isDisconnected, owned, target, report }: DescribedMember):
   const parts = [
     ...(extra > 0 ? [`must give up ${extra}`] : []),
     ...(missing > 0 ? [`waits for ${missing}`] : []),
-    ...reportNotes(report),
+    ...memberNotes(report),
   ];
   return parts.join(', ');
 }
@@ -98,7 +98,7 @@ const partitionKey = (at: { readonly topic: string; readonly partition: number }
 
 function partitionsTable(group: DescribedGroup, style: Style): string {
   const names = memberNames(group);
-  return table(
+  return formatTable(
     ['topic', 'partition', 'committed', 'end', 'lag', 'behind by', 'member'],
     group.partitions.map((at) => [
       at.topic,
@@ -113,7 +113,7 @@ function partitionsTable(group: DescribedGroup, style: Style): string {
 }
 
 const memberNames = ({ members }: DescribedGroup): ReadonlyMap<string, string> =>
-  new Map(members.map((member) => [member.memberId, nameOf(member)]));
+  new Map(members.map((member) => [member.memberId, memberDisplayName(member)]));
 
 /** Returns two table cells: the lag in records and in time. An exact count is a number, to be right-aligned. */
 export function lagCells(lag: ReportedLag): [number | string | undefined, string] {
@@ -124,21 +124,23 @@ export function lagCells(lag: ReportedLag): [number | string | undefined, string
 
 /** Names each open transaction that the group waits for. */
 function blockedLines({ partitions }: DescribedGroup, nowMs: number, style: Style): string[] {
-  return blockers(partitions).map(({ transactionalId, producerId, sinceMs, places }) => {
-    const [name, advice] =
-      transactionalId === undefined
-        ? [`of producer ${producerId}`, 'See "relevo transaction find-hanging".']
-        : [
-            `"${transactionalId}"`,
-            'If its producer hangs, end it with "relevo transaction abort".',
-          ];
-    const age = durationText(Math.max(0, nowMs - sinceMs));
-    return `${style.red(`blocked by transaction ${name}, open for ${age}`)}: ${places.join(', ')}\nMembers with read_committed cannot get past it. ${advice}`;
-  });
+  return blockingTransactions(partitions).map(
+    ({ transactionalId, producerId, sinceMs, places }) => {
+      const [name, advice] =
+        transactionalId === undefined
+          ? [`of producer ${producerId}`, 'See "relevo transaction find-hanging".']
+          : [
+              `"${transactionalId}"`,
+              'If its producer hangs, end it with "relevo transaction abort".',
+            ];
+      const age = durationText(Math.max(0, nowMs - sinceMs));
+      return `${style.red(`blocked by transaction ${name}, open for ${age}`)}: ${places.join(', ')}\nMembers with read_committed cannot get past it. ${advice}`;
+    },
+  );
 }
 
 const problemLines = ({ members }: DescribedGroup, style: Style): string[] =>
-  members.flatMap((member) => reportLines(nameOf(member), member.report, style));
+  members.flatMap((member) => memberProblemLines(memberDisplayName(member), member.report, style));
 
 /** Describes each stalled group member, with the records at which it is stuck. */
 export function stallLines(group: DescribedGroup, nowMs: number, style: Style): string[] {
@@ -191,7 +193,7 @@ export function keyText(key: Buffer): string {
 }
 
 /** Formats the output of `--why`: each partition's owner, when and why it was assigned, and recent rebalances. */
-export function whyText(group: DescribedGroup, nowMs: number, style: Style): string {
+export function assignmentReasonsText(group: DescribedGroup, nowMs: number, style: Style): string {
   const names = memberNames(group);
   const nameFor = (memberId: string): string => names.get(memberId) ?? shortId(memberId);
   const partitions = group.partitions.map((at) => {
@@ -281,7 +283,7 @@ export interface GroupLag {
   readonly cause: string | undefined;
 }
 
-export function lagOf({ group, state, members, partitions }: DescribedGroup): GroupLag {
+export function groupLagOf({ group, state, members, partitions }: DescribedGroup): GroupLag {
   const { stalls: stalledPartitions, ...total } = totalLag(partitions);
   return {
     group,
@@ -291,25 +293,29 @@ export function lagOf({ group, state, members, partitions }: DescribedGroup): Gr
     cause: problemsOf(members)[0]?.cause,
     stalledPartitions,
     unknownPartitions: partitions.filter(({ lag }) => lag === undefined).length,
-    blockedBy: blockers(partitions).map(
+    blockedBy: blockingTransactions(partitions).map(
       (open) => open.transactionalId ?? `(producer ${open.producerId})`,
     ),
   };
 }
 
-export const lagsTable = (lags: readonly GroupLag[], style: Style): string =>
-  table(
+export const groupLagTable = (lags: readonly GroupLag[], style: Style): string =>
+  formatTable(
     ['group', 'state', 'members', 'lag', 'behind by', ''],
     lags.map(({ group, state, members, stalledPartitions, blockedBy, cause, ...lag }) => [
-      ...[group, stateText(state, style), members, ...lagCells(lag)],
+      ...[group, groupStateText(state, style), members, ...lagCells(lag)],
       [
         ...(stalledPartitions > 0 ? [style.red(`${stalledPartitions} stalled`)] : []),
         ...(cause === undefined || cause === 'transaction' ? [] : [style.red(cause)]),
-        ...blockedBy.map((name) => style.red(`blocked by transaction ${printable(name)}`)),
+        ...blockedBy.map((name) =>
+          style.red(`blocked by transaction ${escapeControlCharacters(name)}`),
+        ),
         ...(lag.uncommittedPartitions > 0
           ? [`no commit yet in ${plural(lag.uncommittedPartitions, 'partition')}`]
           : []),
-        ...(lag.unavailablePartitions > 0 ? [`${count(lag.unavailablePartitions)} not known`] : []),
+        ...(lag.unavailablePartitions > 0
+          ? [`${formatCount(lag.unavailablePartitions)} not known`]
+          : []),
       ].join(', '),
     ]),
     style,

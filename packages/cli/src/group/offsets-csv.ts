@@ -13,7 +13,7 @@
  */
 import { CsvError, parse } from 'csv-parse/sync';
 import { stringify } from 'csv-stringify/sync';
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import { AmbiguityError, parseNumber } from '@relevo/base/quantities';
 import type { ExactOffset } from '@relevo/client';
 import { CommandError } from '../exit-codes.ts';
@@ -77,7 +77,9 @@ function rowsOf(text: string): readonly Row[] {
     }
   }
   if (best !== undefined && (failure === undefined || fitting(best) > 0)) return best;
-  throw new CommandError(`the file is not valid CSV: ${printable(failure?.message ?? '')}`);
+  throw new CommandError(
+    `the file is not valid CSV: ${escapeControlCharacters(failure?.message ?? '')}`,
+  );
 }
 
 function rowsWith(text: string, delimiter: string): readonly Row[] {
@@ -158,4 +160,4 @@ function wholeNumber(row: Row, text: string): number | undefined {
 }
 
 const refusal = ({ line, text }: Row, why: string): CommandError =>
-  new CommandError(`line ${line} ${why}: ${printable(text.slice(0, 100))}`);
+  new CommandError(`line ${line} ${why}: ${escapeControlCharacters(text.slice(0, 100))}`);

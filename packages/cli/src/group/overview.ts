@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Command } from 'commander';
 import { messageOf } from '@relevo/base/errors';
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import type { CommandContext } from '../context.ts';
 import { liveDisplay } from '../live-display.ts';
 import { checkComplete } from '../partial-answers.ts';
@@ -54,7 +54,11 @@ export async function showOrWatch(
     } catch (thrown) {
       // Show an error and keep refreshing: it may be temporary, as during a coordinator failover.
       const error = messageOf(thrown);
-      parts.push(out.pastable(out.json ? JSON.stringify({ error }) : printable(error)));
+      parts.push(
+        out.withConnectionInCommands(
+          out.json ? JSON.stringify({ error }) : escapeControlCharacters(error),
+        ),
+      );
     }
     show(parts.join('\n'));
     await delay(every, undefined, { signal: context.signal }).catch(() => undefined);

@@ -10,7 +10,11 @@ export const problemLine = (
 ): string => `${problem.cause} for ${durationText(problem.forMs)}: ${problemText(problem)}`;
 
 /** Returns a paragraph with a member's problems, or none if it reports none. */
-export function reportLines(who: string, report: ReaderReport | undefined, style: Style): string[] {
+export function memberProblemLines(
+  who: string,
+  report: ReaderReport | undefined,
+  style: Style,
+): string[] {
   if (report === undefined || report.problems.length === 0) return [];
   return [
     [style.red(`${who} reports that it is stalled:`), ...report.problems.map(problemLine)].join(
@@ -20,7 +24,7 @@ export function reportLines(who: string, report: ReaderReport | undefined, style
 }
 
 /** Returns the remarks on a member for its row in a table. */
-export function reportNotes(report: ReaderReport | undefined): string[] {
+export function memberNotes(report: ReaderReport | undefined): string[] {
   if (report === undefined) return [];
   const { isPaused, pausedPartitions: paused, oldestUnfinishedMs } = report;
   return [

@@ -3,15 +3,15 @@ import { Option, type Command } from 'commander';
 import type { OffsetReset, ResetOffset, ResetPosition, TopicPartitions } from '@relevo/client';
 import { integerBetween } from '../context.ts';
 import { EXIT, type ExitCode } from '../exit-codes.ts';
-import { table, type Output } from '../output.ts';
+import { formatTable, type Output } from '../output.ts';
 import { checkPosition } from '../position.ts';
-import { reworded } from '../steps.ts';
-import { noteMoment } from '../time.ts';
-import { topicPartitions, type Target } from './reset-options.ts';
+import { withErrorMessage } from '../steps.ts';
+import { noteParsedTime } from '../time.ts';
+import { parseTopicPartitions, type ResetTarget } from './reset-options.ts';
 
 const OFFSET_MAX = Number.MAX_SAFE_INTEGER;
 
-export interface ResetOptions extends Target {
+export interface ResetOptions extends ResetTarget {
   readonly topic?: readonly TopicPartitions[];
   readonly execute?: boolean;
 }
@@ -40,15 +40,15 @@ export const topicOption = (): Option =>
     'only the offsets of this topic, or of some partitions: orders:0,3; may be repeated',
   ).argParser((text, earlier: readonly TopicPartitions[] | undefined) => [
     ...(earlier ?? []),
-    topicPartitions(text),
+    parseTopicPartitions(text),
   ]);
 
-export const noteTarget = (
+export const noteResetTime = (
   out: Output,
-  { to, byDuration }: Target,
+  { to, byDuration }: ResetTarget,
   position: ResetPosition,
 ): void =>
-  noteMoment(out, to === undefined ? `--by-duration ${byDuration}` : `--to ${to}`, position);
+  noteParsedTime(out, to === undefined ? `--by-duration ${byDuration}` : `--to ${to}`, position);
 
 /** Resets the offsets of a group or queue with `reset`, unless a dry run shows a mistaken time or a partial change. */
 export async function checkedReset(
@@ -57,30 +57,30 @@ export async function checkedReset(
 ): Promise<readonly ResetOffset[]> {
   const { to, execute } = request;
   const plan = (): Promise<readonly ResetOffset[]> => reset({ ...request, execute: false });
-  await checkPosition('--to', to, async () => plannedEnds(await plan()));
+  await checkPosition('--to', to, async () => plannedOffsets(await plan()));
   // The SDK shifts the partitions that it can. All other resets are atomic.
   if (execute === true && typeof to === 'object' && 'shiftBy' in to) {
-    const refusal = refusalOf(await plan());
+    const refusal = firstResetError(await plan());
     if (refusal !== undefined)
-      throw reworded(refusal, (message) => `${message}; nothing was changed`);
+      throw withErrorMessage(refusal, (message) => `${message}; nothing was changed`);
   }
   return reset(request);
 }
 
 /** The planned offsets of a reset. Where the wanted offset is past the end of the log, the plan has that end. */
-export const plannedEnds = (plan: readonly ResetOffset[]): number[] =>
+export const plannedOffsets = (plan: readonly ResetOffset[]): number[] =>
   plan.map(({ after = Infinity }) => after);
 
 /** The error of the first partition whose offset cannot be moved. */
-export const refusalOf = (plan: readonly ResetOffset[]): Error | undefined =>
+export const firstResetError = (plan: readonly ResetOffset[]): Error | undefined =>
   plan.find(({ error }) => error !== undefined)?.error;
 
-export interface Reset {
+export interface ResetResult {
   readonly group: string;
   readonly offsets: readonly ResetOffset[];
 }
 
-export function showReset(out: Output, resets: readonly Reset[], execute: boolean): ExitCode {
+export function showReset(out: Output, resets: readonly ResetResult[], execute: boolean): ExitCode {
   const all = resets.flatMap(({ group, offsets }) =>
     offsets.map((offset) => ({ group, ...offset })),
   );
@@ -98,7 +98,11 @@ export function showReset(out: Output, resets: readonly Reset[], execute: boolea
       before === undefined || after === undefined ? undefined : after - before,
       error === undefined ? note : out.style.red(error.message),
     ]);
-    return table(['group', 'topic', 'partition', 'before', 'after', 'change', ''], rows, out.style);
+    return formatTable(
+      ['group', 'topic', 'partition', 'before', 'after', 'change', ''],
+      rows,
+      out.style,
+    );
   });
   if (all.length > 0 && !execute && !out.json) {
     out.note('nothing was changed; add --execute to move the offsets');

@@ -4,14 +4,17 @@ import { usageError } from '../exit-codes.ts';
 import { parsePosition } from '../position.ts';
 import { durationOption } from '../quantity-options.ts';
 
-export interface Target {
+export interface ResetTarget {
   readonly to?: string;
   readonly shiftBy?: number;
   readonly byDuration?: string;
 }
 
 /** Returns where to reset offsets to. Exactly one of --to, --shift-by and --by-duration must be given. */
-export function resetPosition({ to, shiftBy, byDuration }: Target, nowMs: number): ResetPosition {
+export function resetPosition(
+  { to, shiftBy, byDuration }: ResetTarget,
+  nowMs: number,
+): ResetPosition {
   const given = [to, shiftBy, byDuration].filter((option) => option !== undefined);
   if (given.length !== 1) {
     throw usageError(
@@ -26,7 +29,7 @@ export function resetPosition({ to, shiftBy, byDuration }: Target, nowMs: number
 }
 
 /** Parses a value of --topic, such as `orders` or `orders:0,3`. */
-export function topicPartitions(text: string): TopicPartitions {
+export function parseTopicPartitions(text: string): TopicPartitions {
   const [, topic = '', numbers] = /^([^:]+)(?::(\d{1,9}(?:,\d{1,9})*))?$/.exec(text) ?? [];
   if (topic === '') throw usageError(`--topic ${text}: use TOPIC or TOPIC:PARTITION,…`);
   if (numbers === undefined) return { topic };

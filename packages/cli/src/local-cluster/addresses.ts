@@ -1,7 +1,7 @@
 /** Finds out who uses the addresses of a local cluster: nobody, its own brokers, or another program. */
 import { createServer } from 'node:net';
 import { parseHostPort } from '@relevo/base/host-port';
-import { CLIENT_PROTOCOLS, MQTT } from '@relevo/node/config/client-protocols';
+import { CLIENT_PROTOCOLS, MQTT_PROTOCOL } from '@relevo/node/config/client-protocols';
 import { CommandError } from '../exit-codes.ts';
 import type { LocalBroker, LocalCluster } from './layout.ts';
 
@@ -41,7 +41,7 @@ export async function refuseTakenAddresses(cluster: LocalCluster, isNew: boolean
   throw new CommandError(
     `the cluster in ${cluster.directory} cannot start, because its ports are not free:` +
       `${lines.join('')}\nStop the programs that use them, or choose other ports with ` +
-      (only === MQTT
+      (only === MQTT_PROTOCOL
         ? '--mqtt-port'
         : isNew
           ? '--port'
@@ -104,7 +104,7 @@ export async function clusterIdAt(
 }
 
 /** Returns the brokers that are running, as shown by a response with this cluster's id at their address. */
-export async function answering(
+export async function runningBrokers(
   cluster: LocalCluster,
   brokers: readonly LocalBroker[],
 ): Promise<readonly LocalBroker[]> {

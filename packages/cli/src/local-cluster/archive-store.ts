@@ -4,12 +4,12 @@ import { devNull } from 'node:os';
 import { basename, resolve, sep } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { StoreError } from '@relevo/base/object-store';
-import { savedText } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/saved-text';
 import { readConfig } from '@relevo/node/config/config-file';
 import { ConfigError, type NodeConfig } from '@relevo/node/config/node-config';
 import type { CommandContext } from '../context.ts';
 import { CommandError, EXIT, usageError } from '../exit-codes.ts';
-import { configIn, type PlannedCluster } from './layout.ts';
+import { readBrokerConfig, type PlannedCluster } from './layout.ts';
 
 const PROBE_TIMEOUT_MS = 10_000;
 const KEYS = [
@@ -33,13 +33,13 @@ const defaultStore = ({ directory }: PlannedCluster): string => `${directory}-ar
  * Returns the object store settings for a local cluster, or undefined if it has no store. It also
  * tests the store: an unreachable one is an error if it is new, and otherwise only a warning.
  */
-export async function planStore(
+export async function planObjectStore(
   { host, out }: CommandContext,
   cluster: PlannedCluster,
   option: string | true | undefined,
 ): Promise<StoreSettings | undefined> {
   const kept = (cluster.isNew ? [] : cluster.brokers)
-    .map(({ configFile }) => configIn(configFile, host.env))
+    .map(({ configFile }) => readBrokerConfig(configFile, host.env))
     .find((config) => config?.['archive.store']);
   if (kept === undefined && option === undefined) return undefined;
   if (kept === undefined && cluster.runBy !== undefined)
@@ -112,10 +112,10 @@ function configWith(
 }
 
 /** Adds the `archive.*` settings to each broker's configuration file that has no store yet. */
-export function writeStore(cluster: PlannedCluster, settings: StoreSettings): void {
+export function writeObjectStoreSettings(cluster: PlannedCluster, settings: StoreSettings): void {
   for (const { configFile } of cluster.brokers) {
-    if (configIn(configFile)?.['archive.store'] !== '') continue;
-    let text = savedText(readFileSync(configFile));
+    if (readBrokerConfig(configFile)?.['archive.store'] !== '') continue;
+    let text = decodeTextFile(readFileSync(configFile));
     for (const key of KEYS.filter((name) => settings[name] !== '')) {
       if (key === 'archive.s3.addressing.style' && settings[key] === 'auto') continue;
       if (key === 'archive.azure.credentials' && settings[key] === 'environment') continue;

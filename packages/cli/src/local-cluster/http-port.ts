@@ -1,17 +1,18 @@
 /** Finds the HTTP addresses of a local cluster's brokers, from their config files and the environment. */
-import { httpListenerName, securityOf } from '@relevo/node/config/listener-security';
-import type { Host } from '../context.ts';
-import { configIn, type LocalBroker, type LocalCluster } from './layout.ts';
+import { httpListenerName, listenerSecurityOf } from '@relevo/node/config/listener-security';
+import type { ProcessHost } from '../context.ts';
+import { readBrokerConfig, type LocalBroker, type LocalCluster } from './layout.ts';
 
-export function httpUrlOf({ configFile, http }: LocalBroker, env: Host['env']): string {
-  const config = configIn(configFile, env);
-  const hasTls = config !== undefined && securityOf(config, httpListenerName(config)).hasTls;
+export function httpUrlOf({ configFile, http }: LocalBroker, env: ProcessHost['env']): string {
+  const config = readBrokerConfig(configFile, env);
+  const hasTls =
+    config !== undefined && listenerSecurityOf(config, httpListenerName(config)).hasTls;
   return `${hasTls ? 'https' : 'http'}://${http}`;
 }
 
 /** Returns lines to print with the web console's URL or, if the console is off, how to enable it. */
-export function consoleLines({ brokers, secure }: LocalCluster, env: Host['env']): string[] {
-  const serving = brokers.find(({ configFile }) => configIn(configFile, env)?.['http.api']);
+export function consoleLines({ brokers, secure }: LocalCluster, env: ProcessHost['env']): string[] {
+  const serving = brokers.find(({ configFile }) => readBrokerConfig(configFile, env)?.['http.api']);
   if (serving === undefined) {
     const tls = secure ? ' and ",http:SASL_SSL" to its listener.security.protocol.map' : '';
     return [

@@ -27,20 +27,26 @@ import {
 import { basename, dirname, isAbsolute, join, relative, resolve } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
-import { savedText } from '@relevo/base/saved-text';
-import { shellWord } from '@relevo/base/shell-words';
-import { CLIENT_PROTOCOLS, MQTT } from '@relevo/node/config/client-protocols';
+import { decodeTextFile } from '@relevo/base/saved-text';
+import { quoteForShell } from '@relevo/base/shell-words';
+import { CLIENT_PROTOCOLS, MQTT_PROTOCOL } from '@relevo/node/config/client-protocols';
 import type { ClientProtocol } from '@relevo/node/config/client-protocols';
 import { readConfig } from '@relevo/node/config/config-file';
 import { ZONES_MAX, localZoneSettings } from '@relevo/node/config/local-zones';
 import { ConfigError, type NodeConfig } from '@relevo/node/config/node-config';
-import { retirementFile } from '@relevo/node/lifecycle/retirement';
-import { dataEntries, otherOwnerText } from '@relevo/runtime/data-entries';
+import { decommissionMarkerFile } from '@relevo/node/lifecycle/retirement';
+import { dataEntries, wrongOwnerText } from '@relevo/runtime/data-entries';
 import { CommandError, EXIT, usageError } from '../exit-codes.ts';
-import { connectionWords } from '../printed-commands.ts';
+import { connectionArguments } from '../printed-commands.ts';
 import { withMqtt, writeMqttListener } from './mqtt-ports.ts';
 import type { MqttOptions } from './mqtt-ports.ts';
-import { isFileOf, namesIn, removeFiles, shapeOfConfigs, type Shape } from './own-files.ts';
+import {
+  isClusterFile,
+  listClusterDirectory,
+  removeFiles,
+  shapeOfConfigs,
+  type ClusterShape,
+} from './own-files.ts';
 import { makeSecretFile } from './secret-file.ts';
 import { SecureFiles, secureSettings } from './secure-files.ts';
 
@@ -136,7 +142,7 @@ export function planLayout(options: LayoutOptions): PlannedCluster {
     throw usageError(
       `the cluster in ${directory} has ${present.length} brokers, and --brokers ${wanted} would lose replicas; omit ` +
         `the option, and remove brokers while it runs: npx relevo cluster decommission ${present.at(-1)} ` +
-        `${connectionTo(present.map(brokerOf), secure)}; or delete this cluster with --fresh`,
+        `${localConnectionOptions(present.map(brokerOf), secure)}; or delete this cluster with --fresh`,
     );
   }
   const ids = [...present, ...idsToAdd(directory, lastId, wanted - present.length)];
@@ -169,9 +175,12 @@ export function planLayout(options: LayoutOptions): PlannedCluster {
  * The options with which a printed command reaches a local cluster. They name even the default address,
  * because a variable or a profile may name another cluster.
  */
-export function connectionTo([first]: readonly LocalBroker[], secure?: SecureFiles): string {
+export function localConnectionOptions(
+  [first]: readonly LocalBroker[],
+  secure?: SecureFiles,
+): string {
   const address = first && { bootstrap: first.grpc.replace(HOST, 'localhost') };
-  return connectionWords({ ...address, ...secure?.loginOptions() }).join(' ');
+  return connectionArguments({ ...address, ...secure?.loginOptions() }).join(' ');
 }
 
 const idsUpTo = (last: number): number[] => Array.from({ length: last }, (_, index) => index + 1);
@@ -201,7 +210,10 @@ function localBroker(directory: string, port: number, id: number, isNew: boolean
 }
 
 /** The brokers after `lastId`, which another `relevo start` has added to the running cluster. */
-export function brokersAfter({ directory, port }: LocalCluster, lastId: number): LocalBroker[] {
+export function brokersAddedAfter(
+  { directory, port }: LocalCluster,
+  lastId: number,
+): LocalBroker[] {
   let ids: number[];
   try {
     ids = idsUpTo(readDescription(descriptionFile(directory)).brokers).slice(lastId);
@@ -228,7 +240,7 @@ const defaultProtocols = (grpcPort: number): LocalBroker['protocols'] =>
   );
 
 function protocolsIn(configFile: string): LocalBroker['protocols'] {
-  const config = configIn(configFile);
+  const config = readBrokerConfig(configFile);
   const addresses = new Map<ClientProtocol, string>();
   for (const protocol of CLIENT_PROTOCOLS) {
     const first = config?.[protocol.listenerKey][0];
@@ -238,13 +250,13 @@ function protocolsIn(configFile: string): LocalBroker['protocols'] {
 }
 
 /** Whether the broker was decommissioned, according to a marker file in its data directory. */
-export function isRetired(configFile: string): boolean {
-  const config = configIn(configFile);
-  return config !== undefined && existsSync(retirementFile(config));
+export function isDecommissioned(configFile: string): boolean {
+  const config = readBrokerConfig(configFile);
+  return config !== undefined && existsSync(decommissionMarkerFile(config));
 }
 
 /** Reads a broker's config file. Returns undefined if it is invalid; starting the broker reports that error. */
-export function configIn(
+export function readBrokerConfig(
   configFile: string,
   environment: Environment = {},
 ): NodeConfig | undefined {
@@ -275,7 +287,7 @@ export function refuseDataElsewhere(cluster: PlannedCluster, environment: Enviro
     throw new CommandError(
       `log.dir in ${configFile} is ${directory}, which is outside ${cluster.directory}: to use the data next ` +
         `to the file, set log.dir to broker-${id}, and likewise for the other brokers; to run the cluster at the ` +
-        `old location, use --data ${shellWord(dirname(directory))}`,
+        `old location, use --data ${quoteForShell(dirname(directory))}`,
       EXIT.configuration,
     );
   }
@@ -325,8 +337,8 @@ export function writeLayout(
   for (const broker of runBy === undefined ? brokers : added) {
     if (!existsSync(broker.configFile))
       writeFileSync(broker.configFile, configText(cluster, broker, getsApi(cluster, environment)));
-    const mqtt = broker.protocols.get(MQTT);
-    if (mqtt !== undefined && mqtt !== protocolsIn(broker.configFile).get(MQTT))
+    const mqtt = broker.protocols.get(MQTT_PROTOCOL);
+    if (mqtt !== undefined && mqtt !== protocolsIn(broker.configFile).get(MQTT_PROTOCOL))
       writeMqttListener(broker.configFile, mqtt);
     keepLogShort(broker.logFile);
   }
@@ -346,7 +358,7 @@ export function writeLayout(
 function getsApi({ isNew, brokers }: PlannedCluster, environment: Environment): boolean {
   if ((environment['RELEVO_LISTENER_HTTP'] ?? environment['RELEVO_LISTENER_ANY']) !== undefined)
     return false;
-  return isNew || brokers.some(({ configFile }) => configIn(configFile)?.['http.api']);
+  return isNew || brokers.some(({ configFile }) => readBrokerConfig(configFile)?.['http.api']);
 }
 
 function writeDescription(directory: string, description: Description): void {
@@ -355,7 +367,7 @@ function writeDescription(directory: string, description: Description): void {
   renameSync(`${path}.new`, path);
 }
 
-export const releaseLayout = (cluster: LocalCluster): void =>
+export const removePidFile = (cluster: LocalCluster): void =>
   rmSync(pidFile(cluster.directory), { force: true });
 
 const SECRET_FILE = 'cluster-secret';
@@ -400,7 +412,7 @@ function foundDescription(directory: string, options: LayoutOptions): Descriptio
 /** Returns the description in the file, or the reason why it has none. */
 function parsedDescription(path: string): Description | string {
   try {
-    const read: unknown = JSON.parse(savedText(readFileSync(path)));
+    const read: unknown = JSON.parse(decodeTextFile(readFileSync(path)));
     if (isDescription(read)) return read;
     return `"clusterId" must be text, "secure" true or false, and the rest whole numbers, "zones" from 1 to ${ZONES_MAX}`;
   } catch (error) {
@@ -449,7 +461,7 @@ function refuseForeign(directory: string): void {
 }
 
 /** What cluster.json and the brokers' config files say about the cluster here. Either may be damaged. */
-function shapesIn(directory: string): Shape[] {
+function shapesIn(directory: string): ClusterShape[] {
   const shapes = [parsedDescription(descriptionFile(directory)), shapeOfConfigs(directory)];
   return shapes.filter((shape) => typeof shape === 'object');
 }
@@ -457,13 +469,13 @@ function shapesIn(directory: string): Shape[] {
 /** Sorts the files that a new cluster finds. Throws if it would take over one that Relevo has not written. */
 function filesBefore(
   directory: string,
-  next: Shape,
+  next: ClusterShape,
 ): Pick<PlannedCluster, 'oldFiles' | 'foreignFiles'> {
   const shapes = shapesIn(directory);
-  const names = namesIn(directory);
-  const oldFiles = names.filter((name) => shapes.some((shape) => isFileOf(shape, name)));
+  const names = listClusterDirectory(directory);
+  const oldFiles = names.filter((name) => shapes.some((shape) => isClusterFile(shape, name)));
   const foreignFiles = names.filter((name) => !oldFiles.includes(name));
-  const taken = foreignFiles.filter((name) => isFileOf(next, name));
+  const taken = foreignFiles.filter((name) => isClusterFile(next, name));
   if (taken.length === 0) return { oldFiles, foreignFiles };
   throw usageError(
     `the new cluster needs the names of files in ${directory} that Relevo has not written: ${taken.join(', ')}; ` +
@@ -480,7 +492,7 @@ function refuseOtherOwner(directory: string, brokers: readonly LocalBroker[]): v
     } catch (thrown) {
       const isDenied = thrown instanceof Error && 'code' in thrown && thrown.code === 'EACCES';
       if (isDenied && existsSync(path))
-        throw new CommandError(`${otherOwnerText(path, directory)}, or choose another --data`);
+        throw new CommandError(`${wrongOwnerText(path, directory)}, or choose another --data`);
     }
   }
 }

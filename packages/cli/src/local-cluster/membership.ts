@@ -2,14 +2,14 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { messageOf } from '@relevo/base/errors';
 import { listText } from '@relevo/base/list-text';
-import { shellWord } from '@relevo/base/shell-words';
+import { quoteForShell } from '@relevo/base/shell-words';
 import type { CommandContext } from '../context.ts';
 import { CommandError } from '../exit-codes.ts';
 import { durationText } from '../units.ts';
 import { httpUrlOf } from './http-port.ts';
-import { connectionTo, markRemoved } from './layout.ts';
+import { localConnectionOptions, markRemoved } from './layout.ts';
 import type { LocalCluster, PlannedCluster } from './layout.ts';
-import { answersReady, endText, type BrokerProcess } from './processes.ts';
+import { isReadyOverHttp, brokerExitText, type BrokerProcess } from './processes.ts';
 
 const POLL_MS = 50;
 
@@ -23,11 +23,11 @@ export async function untilJoined(
   for (const broker of cluster.added) {
     const { id, logFile } = broker;
     const url = httpUrlOf(broker, host.env);
-    while (!(await answersReady(url))) {
+    while (!(await isReadyOverHttp(url))) {
       if (performance.now() > endMs) {
         throw new CommandError(
           `broker ${id} was not ready after ${durationText(timeoutMs)}; see ${logFile}. If there is no such ` +
-            `file, stop process ${cluster.runBy} and run relevo start --data ${shellWord(cluster.directory)}`,
+            `file, stop process ${cluster.runBy} and run relevo start --data ${quoteForShell(cluster.directory)}`,
         );
       }
       await delay(POLL_MS, undefined, { signal });
@@ -41,7 +41,7 @@ export function joinedText({ added, brokers, secure }: PlannedCluster): string {
     added.map(({ id }) => id),
     'and',
   );
-  const connection = connectionTo(brokers, secure);
+  const connection = localConnectionOptions(brokers, secure);
   return [
     `${added.length === 1 ? `Broker ${ids} has` : `Brokers ${ids} have`} joined. With balancer.mode auto, replicas move there by themselves:`,
     `  npx relevo cluster moves --watch ${connection}`,
@@ -50,7 +50,7 @@ export function joinedText({ added, brokers, secure }: PlannedCluster): string {
 }
 
 /** Says why a broker has ended. One that was decommissioned is not started again. */
-export async function reportEnd(
+export async function reportBrokerExit(
   { out, signal }: CommandContext,
   cluster: LocalCluster,
   one: BrokerProcess,
@@ -59,7 +59,7 @@ export async function reportEnd(
   const end = await one.ended;
   const { id, configFile, logFile } = one.broker;
   const others = processes.filter(({ running }) => running).map(({ broker }) => broker);
-  if (one.hasLeft) {
+  if (one.wasDecommissioned) {
     try {
       markRemoved(cluster, id);
     } catch (error) {
@@ -67,13 +67,13 @@ export async function reportEnd(
       out.note(`could not note that broker ${id} has left: ${messageOf(error)}`);
     }
     const elsewhere =
-      id < (others[0]?.id ?? 0) ? `; commands now need ${connectionTo(others)}` : '';
+      id < (others[0]?.id ?? 0) ? `; commands now need ${localConnectionOptions(others)}` : '';
     out.note(`broker ${id} was decommissioned, and is not started again${elsewhere}`);
     return;
   }
   if (signal.aborted) return;
   out.note(
-    `broker ${id} ended (${endText(end)}); see ${logFile}; to restart it:`,
-    `  npx relevo broker --config ${shellWord(configFile)}`,
+    `broker ${id} ended (${brokerExitText(end)}); see ${logFile}; to restart it:`,
+    `  npx relevo broker --config ${quoteForShell(configFile)}`,
   );
 }

@@ -1,8 +1,8 @@
 /** Chooses the MQTT ports for `relevo start`, and saves them in the brokers' config files. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { parseHostPort } from '@relevo/base/host-port';
-import { savedText } from '@relevo/base/saved-text';
-import { MQTT } from '@relevo/node/config/client-protocols';
+import { decodeTextFile } from '@relevo/base/saved-text';
+import { MQTT_PROTOCOL } from '@relevo/node/config/client-protocols';
 import type { ClientProtocol } from '@relevo/node/config/client-protocols';
 import { usageError } from '../exit-codes.ts';
 
@@ -31,16 +31,16 @@ export function withMqtt<Broker extends Addresses>(
   { mqtt, mqttPort }: MqttOptions,
 ): Broker[] {
   const [keptPort] = brokers.flatMap(({ id, protocols }) => {
-    const at = parseHostPort(protocols.get(MQTT) ?? '');
+    const at = parseHostPort(protocols.get(MQTT_PROTOCOL) ?? '');
     return at === undefined ? [] : at.port - id + 1;
   });
   const taken = brokers.flatMap(({ grpc, http, protocols }) => [
     grpc,
     http,
-    ...[...protocols].flatMap(([protocol, address]) => (protocol === MQTT ? [] : address)),
+    ...[...protocols].flatMap(([protocol, address]) => (protocol === MQTT_PROTOCOL ? [] : address)),
   ]);
   return brokers.map((broker) => {
-    const own = broker.protocols.get(MQTT);
+    const own = broker.protocols.get(MQTT_PROTOCOL);
     const isWanted = mqtt === true || (broker.id > lastId && keptPort !== undefined);
     if (mqttPort === undefined && (own !== undefined || !isWanted)) return broker;
     const port = (mqttPort ?? keptPort ?? MQTT_PORT_DEFAULT) + broker.id - 1;
@@ -50,13 +50,13 @@ export function withMqtt<Broker extends Addresses>(
         `broker ${broker.id} cannot serve MQTT on port ${port}, which the cluster uses already; choose another --mqtt-port`,
       );
     }
-    return { ...broker, protocols: new Map([...broker.protocols, [MQTT, address]]) };
+    return { ...broker, protocols: new Map([...broker.protocols, [MQTT_PROTOCOL, address]]) };
   });
 }
 
 /** Sets the first MQTT address in a broker's file. The listener's name and all other content are kept. */
 export function writeMqttListener(configFile: string, address: string): void {
-  const text = savedText(readFileSync(configFile));
+  const text = decodeTextFile(readFileSync(configFile));
   const first = /^(listener\.mqtt:[\s"'[-]*(?:[\w-]+:\/\/)?)(?:none|[^\s,]+:\d+)/m;
   writeFileSync(
     configFile,

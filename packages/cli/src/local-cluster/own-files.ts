@@ -4,7 +4,7 @@
  */
 import { existsSync, lstatSync, readFileSync, rmSync, rmdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { savedText } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/saved-text';
 import { dataEntries } from '@relevo/runtime/data-entries';
 
 const CLUSTER_FILE = /^(cluster\.json(\.new)?|cluster-secret(\.\d+\.new)?|running\.pid)$/;
@@ -13,20 +13,20 @@ const SECURE_FILE =
   /^secure\/((ca|broker)\.(pem|key)|admin-password(\.\d+\.new)?|kcat\.conf|client\.properties)$/;
 
 /** What decides which files a cluster has. */
-export interface Shape {
+export interface ClusterShape {
   /** The highest broker id. */
   readonly brokers: number;
   readonly secure?: boolean;
 }
 
 /** Whether a cluster of this shape has a file of this name. */
-export function isFileOf({ brokers, secure = false }: Shape, name: string): boolean {
+export function isClusterFile({ brokers, secure = false }: ClusterShape, name: string): boolean {
   const id = Number(BROKER_FILE.exec(name)?.[1]);
   return CLUSTER_FILE.test(name) || id <= brokers || (secure && SECURE_FILE.test(name));
 }
 
 /** The names in the directory, and those in its folder `secure/`. Empty folders are left out. */
-export function namesIn(directory: string): string[] {
+export function listClusterDirectory(directory: string): string[] {
   if (!existsSync(directory)) return [];
   return dataEntries(directory).flatMap((name) => {
     if (!isFolder(join(directory, name))) return name;
@@ -36,11 +36,11 @@ export function namesIn(directory: string): string[] {
 }
 
 /** The shape according to the brokers' config files, or undefined if `relevo start` has written none. */
-export function shapeOfConfigs(directory: string): Shape | undefined {
-  const configs = namesIn(directory).flatMap((name) => {
+export function shapeOfConfigs(directory: string): ClusterShape | undefined {
+  const configs = listClusterDirectory(directory).flatMap((name) => {
     const [, id, ending] = BROKER_FILE.exec(name) ?? [];
     if (ending !== '.yaml') return [];
-    const text = savedText(readFileSync(join(directory, name)), { lenient: true });
+    const text = decodeTextFile(readFileSync(join(directory, name)), { lenient: true });
     return text.includes('`relevo start`') ? { id: Number(id), text } : [];
   });
   if (configs.length === 0) return undefined;

@@ -7,17 +7,17 @@ import { devNull } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
 import { messageOf } from '@relevo/base/errors';
 import { logOutput, type LogOutput } from '@relevo/runtime/log-output';
-import type { Host } from '../context.ts';
+import type { ProcessHost } from '../context.ts';
 import { CommandError, EXIT, type ExitCode } from '../exit-codes.ts';
 import { httpUrlOf } from './http-port.ts';
-import { isRetired, type LocalBroker } from './layout.ts';
+import { isDecommissioned, type LocalBroker } from './layout.ts';
 
 /** Time between readiness checks of a starting broker. */
 const POLL_MS = 15;
 const PROBE_TIMEOUT_MS = 1000;
 const ERROR_LINES_SHOWN = 5;
 
-export interface BrokerEnd {
+export interface BrokerExit {
   readonly broker: LocalBroker;
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
@@ -26,15 +26,15 @@ export interface BrokerEnd {
 export class BrokerProcess {
   readonly broker: LocalBroker;
   /** Resolves when the process has ended, for any reason. */
-  readonly ended: Promise<BrokerEnd>;
+  readonly ended: Promise<BrokerExit>;
   readonly #child: ChildProcess;
   readonly #httpUrl: string;
-  #end: BrokerEnd | undefined;
+  #end: BrokerExit | undefined;
   /** The byte position in the broker's log file at which this process's output begins. */
   readonly #logStart: number;
 
   /** @param pretty Whether readable log lines are also shown on the host's stderr. */
-  constructor(broker: LocalBroker, host: Host, pretty: boolean) {
+  constructor(broker: LocalBroker, host: ProcessHost, pretty: boolean) {
     this.broker = broker;
     this.#logStart = logSize(broker.logFile);
     const log = openLog(broker, host);
@@ -63,13 +63,13 @@ export class BrokerProcess {
   }
 
   /** Whether the process has ended because its broker was decommissioned. */
-  get hasLeft(): boolean {
-    return this.#end?.code === EXIT.ok && isRetired(this.broker.configFile);
+  get wasDecommissioned(): boolean {
+    return this.#end?.code === EXIT.ok && isDecommissioned(this.broker.configFile);
   }
 
   /** Resolves when the broker is ready, or has exited after a decommission. Rejects on a crash or an abort. */
   async ready(signal: AbortSignal): Promise<void> {
-    while (!this.hasLeft && !(await answersReady(this.#httpUrl))) {
+    while (!this.wasDecommissioned && !(await isReadyOverHttp(this.#httpUrl))) {
       this.checkRunning();
       await delay(POLL_MS, undefined, { signal });
     }
@@ -80,7 +80,7 @@ export class BrokerProcess {
 
   /** Throws if the process has failed, with the errors from its log. */
   checkRunning(): void {
-    if (this.#end !== undefined && !this.hasLeft) throw this.#startFailure(this.#end);
+    if (this.#end !== undefined && !this.wasDecommissioned) throw this.#startFailure(this.#end);
   }
 
   /** Asks the broker to stop, and sends SIGKILL after `waitLimitMs`. Returns whether the process ended without SIGKILL. */
@@ -101,19 +101,19 @@ export class BrokerProcess {
     return false;
   }
 
-  #startFailure(end: BrokerEnd): CommandError {
+  #startFailure(end: BrokerExit): CommandError {
     const exitCode: ExitCode = end.code === EXIT.configuration ? EXIT.configuration : EXIT.failed;
     const { id, logFile } = this.broker;
     const log = existsSync(logFile) ? readFileSync(logFile).subarray(this.#logStart) : '';
-    const errors = lastErrors(log.toString());
+    const errors = lastLoggedErrors(log.toString());
     return new CommandError(
-      `broker ${id} ended during startup (${endText(end)}); its log is ${logFile}${errors}`,
+      `broker ${id} ended during startup (${brokerExitText(end)}); its log is ${logFile}${errors}`,
       exitCode,
     );
   }
 }
 
-export const endText = ({ code, signal }: Pick<BrokerEnd, 'code' | 'signal'>): string =>
+export const brokerExitText = ({ code, signal }: Pick<BrokerExit, 'code' | 'signal'>): string =>
   signal === null ? `exit code ${code}` : `signal ${signal}`;
 
 function commandLine(program: string, broker: LocalBroker, pretty: boolean): string[] {
@@ -129,7 +129,7 @@ function commandLine(program: string, broker: LocalBroker, pretty: boolean): str
 }
 
 /** Opens a broker's log file. On a disk that has no room for another file, the broker runs without one. */
-function openLog({ id, logFile }: LocalBroker, host: Host): number {
+function openLog({ id, logFile }: LocalBroker, host: ProcessHost): number {
   try {
     return openSync(logFile, 'a');
   } catch (error) {
@@ -139,7 +139,7 @@ function openLog({ id, logFile }: LocalBroker, host: Host): number {
 }
 
 /** Copies a broker's output to the log file and, with its id in front, to the terminal. */
-function show(child: ChildProcess, broker: LocalBroker, host: Host, file: LogOutput): void {
+function show(child: ChildProcess, broker: LocalBroker, host: ProcessHost, file: LogOutput): void {
   for (const stream of [child.stdout, child.stderr]) {
     let rest = '';
     stream?.setEncoding('utf8').on('data', (text: string) => {
@@ -154,7 +154,7 @@ function show(child: ChildProcess, broker: LocalBroker, host: Host, file: LogOut
 }
 
 /** Asks /readyz; no answer counts as not ready. */
-export function answersReady(url: string): Promise<boolean> {
+export function isReadyOverHttp(url: string): Promise<boolean> {
   return new Promise((resolve) => {
     // Skip certificate verification: the broker is local, and the request contains no secret.
     const options = { timeout: PROBE_TIMEOUT_MS, agent: false, rejectUnauthorized: false };
@@ -181,7 +181,7 @@ function logSize(path: string): number {
  * Extracts from a broker's log why it exited. A fatal error is printed as plain text, so this
  * returns the last non-JSON lines or, if there are none, the last errors among the JSON lines.
  */
-export function lastErrors(log: string): string {
+export function lastLoggedErrors(log: string): string {
   const lines = log.split('\n').filter((line) => line.trim() !== '');
   const words = lines.filter((line) => parseLine(line) === undefined);
   const logged = lines.flatMap((line) => {

@@ -11,9 +11,9 @@ import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { SecurityOptions } from '@relevo/client';
 import { createCertificate, type Identity } from '@relevo/runtime/certificate-authority';
-import type { Connection } from '../printed-commands.ts';
-import { pemIn, secretIn } from '../security/secret-input.ts';
-import { shellWord } from '@relevo/base/shell-words';
+import type { ConnectionFlags } from '../printed-commands.ts';
+import { readPemFile, readSecretFile } from '../security/secret-input.ts';
+import { quoteForShell } from '@relevo/base/shell-words';
 import { makeSecretFile } from './secret-file.ts';
 
 const RENEWAL_MS = 30 * 86_400_000;
@@ -43,7 +43,7 @@ export class SecureFiles {
     if (!hasAuthority || !this.#lasts('broker.pem')) {
       const authority = {
         cert: this.#certificate('ca.pem'),
-        key: pemIn(this.#path('ca.key'), 'PRIVATE KEY'),
+        key: readPemFile(this.#path('ca.key'), 'PRIVATE KEY'),
       };
       const hosts = ['localhost', '127.0.0.1', '::1'];
       this.#keep('broker', await createCertificate({ subject: 'CN=broker', hosts }, authority));
@@ -80,11 +80,11 @@ export class SecureFiles {
 
   /** Returns a shell `export` command that sets the variables with which the CLI logs in as the admin. */
   exportLine(): string {
-    return `export RELEVO_CA=${shellWord(this.#path('ca.pem'))} RELEVO_USER=admin RELEVO_PASSWORD_FILE=${shellWord(this.#path(PASSWORD))}`;
+    return `export RELEVO_CA=${quoteForShell(this.#path('ca.pem'))} RELEVO_USER=admin RELEVO_PASSWORD_FILE=${quoteForShell(this.#path(PASSWORD))}`;
   }
 
   /** The options with which a command logs in as the admin. */
-  loginOptions(): Connection {
+  loginOptions(): ConnectionFlags {
     return { ca: this.#path('ca.pem'), user: 'admin', 'password-file': this.#path(PASSWORD) };
   }
 
@@ -103,8 +103,8 @@ export class SecureFiles {
       `    tls: { ca: ${read('ca.pem')} },`,
       `    sasl: { username: "admin", password: ${read(PASSWORD)}.trim() },`,
       '  });',
-      `kcat:          -F ${shellWord(this.#path('kcat.conf'))}`,
-      `Kafka's tools: --command-config ${shellWord(this.#path('client.properties'))}`,
+      `kcat:          -F ${quoteForShell(this.#path('kcat.conf'))}`,
+      `Kafka's tools: --command-config ${quoteForShell(this.#path('client.properties'))}`,
       '',
     ];
   }
@@ -114,11 +114,11 @@ export class SecureFiles {
   }
 
   #password(): string {
-    return secretIn(this.#path(PASSWORD), 'password');
+    return readSecretFile(this.#path(PASSWORD), 'password');
   }
 
   #certificate(name: string): string {
-    return pemIn(this.#path(name), 'CERTIFICATE');
+    return readPemFile(this.#path(name), 'CERTIFICATE');
   }
 
   #lasts(name: string): boolean {

@@ -2,7 +2,7 @@
 import { Option, type Command } from 'commander';
 import type { MirrorDefinition, MirrorStatus } from '@relevo/client';
 import { readClientProperties } from '../client-properties.ts';
-import { integerBetween, type Host } from '../context.ts';
+import { integerBetween, type ProcessHost } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
 import { pathOption } from '../path-option.ts';
 import { quantityBetween } from '../quantity-options.ts';
@@ -74,8 +74,8 @@ export const withDefinitionOptions = (command: Command): Command =>
     );
 
 /** Builds a mirror's definition from CLI options. When altering a mirror, `stored` supplies omitted values. */
-export async function definitionFrom(
-  { env }: Host,
+export async function mirrorDefinitionFrom(
+  { env }: ProcessHost,
   given: DefinitionOptions,
   stored?: MirrorStatus['definition'],
 ): Promise<{ readonly parts: MirrorDefinition; readonly warnings: readonly string[] }> {

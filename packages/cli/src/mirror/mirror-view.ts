@@ -1,6 +1,6 @@
 /**
  * Formats the output of `relevo mirror`. Much of the text comes from the source cluster, so callers
- * must first escape control characters with `printableCopy`.
+ * must first escape control characters with `escapeControlCharactersDeep`.
  */
 import { COMMAND_MARK } from '@relevo/base/shell-words';
 import type {
@@ -10,18 +10,21 @@ import type {
   VerifiedPartition,
 } from '@relevo/client';
 import { progressBar, secondsText } from '../moves/moves-view.ts';
-import { table } from '../output.ts';
+import { formatTable } from '../output.ts';
 import type { Style } from '../style.ts';
 import { isoTime } from '../time.ts';
-import { bytesText, count, plural } from '../units.ts';
+import { bytesText, formatCount, plural } from '../units.ts';
 
 const NAMES_MAX = 20;
 
-export function planText({ topics, groups, warnings, blockers }: MirrorPlan, style: Style): string {
+export function mirrorPlanText(
+  { topics, groups, warnings, blockers }: MirrorPlan,
+  style: Style,
+): string {
   const rows = topics.map(({ name, partitions, lag }) => [name, partitions, known(lag)]);
   return [
     ...(rows.length > 0
-      ? [table(['topic', 'partitions', 'offsets to copy'], rows, style), '']
+      ? [formatTable(['topic', 'partitions', 'offsets to copy'], rows, style), '']
       : []),
     ...(groups.length > 0 ? [`with the offsets of ${namesText(groups, 'group')}`] : []),
     ...warnings.map((warning) =>
@@ -33,7 +36,7 @@ export function planText({ topics, groups, warnings, blockers }: MirrorPlan, sty
   ].join('\n');
 }
 
-export function listText(mirrors: readonly MirrorStatus[], style: Style): string {
+export function mirrorListText(mirrors: readonly MirrorStatus[], style: Style): string {
   if (mirrors.length === 0) return 'there are no mirrors';
   const rows = mirrors.map((one) => [
     one.name,
@@ -41,13 +44,17 @@ export function listText(mirrors: readonly MirrorStatus[], style: Style): string
     one.state,
     one.topics.length,
     known(one.lag),
-    problemsOf(one).length,
+    mirrorProblemsOf(one).length,
   ]);
-  return table(['mirror', 'source', 'state', 'topics', 'lag', 'problems'], rows, style);
+  return formatTable(['mirror', 'source', 'state', 'topics', 'lag', 'problems'], rows, style);
 }
 
 /** Formats a mirror's status. Topics with problems or high lag come first, because only `rowsMax` are shown. */
-export function statusText(status: MirrorStatus, style: Style, rowsMax: number = Infinity): string {
+export function mirrorStatusText(
+  status: MirrorStatus,
+  style: Style,
+  rowsMax: number = Infinity,
+): string {
   const { name, state, topics, lag, bytesPerSecond, timeLeftMs } = status;
   const rows = topics
     .toSorted((a, b) => Number(b.problem !== '') - Number(a.problem !== '') || b.lag - a.lag)
@@ -60,27 +67,27 @@ export function statusText(status: MirrorStatus, style: Style, rowsMax: number =
       : [];
   });
   const notes = [
-    ...problemsOf(status).map((problem) => `${style.red('problem:')} ${problem}`),
+    ...mirrorProblemsOf(status).map((problem) => `${style.red('problem:')} ${problem}`),
     ...[...status.warnings, ...gaps].map((warning) => `${style.yellow('warning:')} ${warning}`),
   ];
   const left = timeLeftMs < 0 ? 'time left unknown' : `${secondsText(timeLeftMs)} left`;
   const open = topics.filter((one) => !['promoted', 'deleted'].includes(one.state));
   const isLive = open.every((one) => one.problem === '' && one.state !== 'paused');
-  const lagText = lag < 0 ? 'lag unknown' : `${isLive ? '' : 'last known '}lag ${count(lag)}`;
+  const lagText = lag < 0 ? 'lag unknown' : `${isLive ? '' : 'last known '}lag ${formatCount(lag)}`;
   const pace = `${lagText}, ${bytesText(bytesPerSecond)}/s${lag > 0 ? `, ${left}` : ''}`;
   return [
     `mirror ${name} from ${sourceOf(status)}: ${style.bold(state)}`,
     ...(state === 'promoted' ? [] : [`${barOf(open) ?? ''}  ${pace}`.trim()]),
     ...(status.moment ? [`a failover would take ${momentText(status.moment)}`] : []),
     '',
-    table(['topic', 'state', 'partitions', 'progress', 'lag'], rows, style),
+    formatTable(['topic', 'state', 'partitions', 'progress', 'lag'], rows, style),
     ...(topics.length > rowsMax ? [`… and ${plural(topics.length - rowsMax, 'more topic')}`] : []),
     ...shortened(notes, rowsMax / 2),
   ].join('\n');
 }
 
 /** Lists a mirror's problems. Topics with the same problem, such as an unreachable source, share one line. */
-export function problemsOf({ problems, topics }: MirrorStatus): readonly string[] {
+export function mirrorProblemsOf({ problems, topics }: MirrorStatus): readonly string[] {
   const ofTopics = [...new Set(topics.map((one) => one.problem))].filter(Boolean).map((problem) => {
     const names = topics.filter((one) => one.problem === problem).map((one) => one.name);
     return `${shortened(names, 3).join(', ')}: ${problem}`;
@@ -88,7 +95,7 @@ export function problemsOf({ problems, topics }: MirrorStatus): readonly string[
   return [...problems, ...ofTopics];
 }
 
-export function verdictText(partitions: readonly VerifiedPartition[], style: Style): string {
+export function mirrorVerdictText(partitions: readonly VerifiedPartition[], style: Style): string {
   const all = plural(partitions.length, 'partition');
   const differences = partitions.flatMap(({ topic, partition, difference }) =>
     difference === '' ? [] : `${topic}-${partition}: ${difference}`,
@@ -127,7 +134,7 @@ export function failoverText(topics: readonly MirroredTopicStatus[], style: Styl
       : [];
   });
   return [
-    table(['partition', 'end offset', 'last known lag', 'as of'], rows, style),
+    formatTable(['partition', 'end offset', 'last known lag', 'as of'], rows, style),
     '',
     ...uncopied,
     ...(aborts.length > 0 ? aborts : ['no transaction was open']),
@@ -149,7 +156,7 @@ function handoverLines(topics: readonly MirroredTopicStatus[]): string[] {
           `transactions may be torn, since all that was copied stays in ${namesText(inexact, 'topic')}`,
         ]
       : []),
-    ...savedOf(topics).map(savedText),
+    ...savedRecordsOf(topics).map(savedRecordsText),
     ...handovers.flatMap(({ notes }) => notes),
   ];
 }
@@ -163,14 +170,14 @@ interface Saved {
   readonly records: number;
 }
 
-export const savedOf = (topics: readonly MirroredTopicStatus[]): Saved[] =>
+export const savedRecordsOf = (topics: readonly MirroredTopicStatus[]): Saved[] =>
   topics.flatMap(({ name: topic, handover }) =>
     handover?.savedTopic
       ? { topic, savedTopic: handover.savedTopic, records: handover.savedRecords }
       : [],
   );
 
-export const savedText = ({ topic, savedTopic, records }: Saved): string =>
+export const savedRecordsText = ({ topic, savedTopic, records }: Saved): string =>
   `${topic}: saved ${plural(records, 'record')} in topic ${savedTopic}`;
 
 export const namesText = (names: readonly string[], kind: string): string =>
@@ -186,7 +193,9 @@ function barOf(topics: readonly MirroredTopicStatus[]): string | undefined {
 }
 
 const shortened = (items: readonly string[], max: number): readonly string[] =>
-  items.length > max ? [...items.slice(0, max), `… and ${count(items.length - max)} more`] : items;
+  items.length > max
+    ? [...items.slice(0, max), `… and ${formatCount(items.length - max)} more`]
+    : items;
 const sourceOf = ({ definition }: MirrorStatus): string =>
   definition?.source?.bootstrap.join(',') || 'an unknown address';
 const known = (value: number): number | undefined => (value < 0 ? undefined : value);

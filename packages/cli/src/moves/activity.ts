@@ -2,7 +2,12 @@
 import { messageOf } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { ListedMoves, MovePlan } from '@relevo/client';
-import { decommissionLines, movesSummary, planSummary, stallLines } from './moves-view.ts';
+import {
+  decommissionLines,
+  movesSummary,
+  movePlanSummary,
+  stalledMoveLines,
+} from './moves-view.ts';
 
 export interface MoveActivity {
   readonly listed?: ListedMoves;
@@ -16,7 +21,7 @@ const isIdle = ({ moves, waiting, decommissions, rebalancing }: ListedMoves): bo
   moves.length + waiting + decommissions.length === 0 && !rebalancing;
 
 /** Fetches running and suggested moves, and never rejects. The result is empty if the cluster is too old. */
-export async function askActivity(ask: {
+export async function fetchMoveActivity(ask: {
   readonly list: () => Promise<ListedMoves>;
   readonly plan: () => Promise<MovePlan>;
 }): Promise<MoveActivity> {
@@ -43,12 +48,12 @@ const codeOf = (error: unknown): unknown =>
   error instanceof Error && 'code' in error ? error.code : undefined;
 
 /** Describes the running or suggested moves. A balanced cluster gets no lines. */
-export function activityLines({ listed, suggestion, failure }: MoveActivity): string[] {
+export function moveActivityLines({ listed, suggestion, failure }: MoveActivity): string[] {
   if (failure !== undefined) return [failure];
   if (suggestion !== undefined && suggestion.moves.length > 0) {
-    return [`the balancer suggests ${planSummary(suggestion)}: relevo cluster rebalance`];
+    return [`the balancer suggests ${movePlanSummary(suggestion)}: relevo cluster rebalance`];
   }
   if (listed === undefined || isIdle(listed)) return [];
   const summary = `${movesSummary(listed)}: relevo cluster moves --watch`;
-  return [summary, ...decommissionLines(listed), ...stallLines(listed)];
+  return [summary, ...decommissionLines(listed), ...stalledMoveLines(listed)];
 }

@@ -8,10 +8,10 @@ import type { Output } from '../output.ts';
 import { quantityBetween } from '../quantity-options.ts';
 import { suggestedCommand } from '../suggested-command.ts';
 import { durationText } from '../units.ts';
-import { bytesLeft, movesSummary, progressBar, stallLines } from './moves-view.ts';
+import { bytesLeft, movesSummary, progressBar, stalledMoveLines } from './moves-view.ts';
 
 /** How often a line of progress is printed if the output is not a terminal. */
-export const LINE_EVERY_MS = 5000;
+export const PROGRESS_LINE_INTERVAL_MS = 5000;
 const DAY_MS = 86_400_000;
 
 export interface MoveOptions {
@@ -44,7 +44,7 @@ export const watchCommand = (context: CommandContext): string =>
   suggestedCommand(context, 'cluster moves --watch');
 
 /** With --wait, waits for the reassignments of `topics` (default: all). Otherwise prints how to watch them. */
-export async function follow(
+export async function waitForMoves(
   context: CommandContext,
   admin: Admin,
   { wait }: MoveOptions,
@@ -55,12 +55,14 @@ export async function follow(
     if (!out.json) out.note(`started; to follow: ${watchCommand(context)}`);
     return;
   }
-  const tookMs = await withProgress(context, (options) => admin.moves.wait({ ...options, topics }));
+  const tookMs = await withMoveProgress(context, (options) =>
+    admin.moves.wait({ ...options, topics }),
+  );
   if (!out.json) out.note(`done in ${durationText(tookMs)}`);
 }
 
 /** Shows the progress of reassignments until `wait` resolves or Ctrl-C is pressed. Returns the elapsed ms. */
-export async function withProgress(
+export async function withMoveProgress(
   context: CommandContext,
   wait: (options: ProgressOptions) => Promise<void>,
   timeoutMs?: number,
@@ -75,8 +77,8 @@ export async function withProgress(
     const left = bytesLeft(listed) + listed.moves.length + listed.waiting;
     most = Math.max(most, left);
     const line = `${progressBar(most === 0 ? 0 : 1 - left / most)}  ${movesSummary(listed)}`;
-    const stalls = stallLines(listed);
-    const isDue = performance.now() - lineMs >= LINE_EVERY_MS;
+    const stalls = stalledMoveLines(listed);
+    const isDue = performance.now() - lineMs >= PROGRESS_LINE_INTERVAL_MS;
     if (isDue) lineMs = performance.now();
     if (stalls.length > 0 && !wasStalled) {
       out.progressDone();
@@ -98,12 +100,14 @@ export async function withProgress(
 }
 
 /** Returns a progress reporter: a bar on a terminal, else an occasional line, and nothing with --json. */
-export function progressOn(out: Output): (part: number, text: string, problem?: string) => void {
+export function progressReporter(
+  out: Output,
+): (part: number, text: string, problem?: string) => void {
   let lineMs = performance.now();
   return (part, text, problem) => {
     if (out.json) return;
     const line = `${progressBar(part)}  ${text}`;
-    if (performance.now() - lineMs >= LINE_EVERY_MS) {
+    if (performance.now() - lineMs >= PROGRESS_LINE_INTERVAL_MS) {
       lineMs = performance.now();
       out.progressDone();
       if (!out.progressTerminal) out.note(line);

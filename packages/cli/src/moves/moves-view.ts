@@ -1,27 +1,27 @@
 /** Formats planned and running partition reassignments as text. */
 import type { ListedMoves, MovePlan, PlannedMove, RunningMove } from '@relevo/client';
-import { table } from '../output.ts';
+import { formatTable } from '../output.ts';
 import type { Style } from '../style.ts';
-import { bytesText, count, durationText, plural } from '../units.ts';
+import { bytesText, formatCount, durationText, plural } from '../units.ts';
 
 /** A table has at most this many rows, so that it fits on a screen. */
 const ROWS_MAX = 20;
 const BAR_WIDTH = 16;
 
 /** Formats a reassignment plan: its moves, its notes and a summary. */
-export function planText(plan: MovePlan, style: Style): string {
+export function movePlanText(plan: MovePlan, style: Style): string {
   const rows = plan.moves
     .slice(0, ROWS_MAX)
     .map((move) => [...describe(move), isReordering(move) ? 'leader only' : bytesText(move.bytes)]);
   return [
-    ...(rows.length === 0 ? [] : [table([...HEAD, 'to copy'], rows, style)]),
+    ...(rows.length === 0 ? [] : [formatTable([...HEAD, 'to copy'], rows, style)]),
     ...moreLine(plan.moves.length),
     ...plan.notes.map((note) => style.yellow(note)),
-    planSummary(plan),
+    movePlanSummary(plan),
   ].join('\n');
 }
 
-export const planSummary = ({ moves, bytes, expectedMs }: MovePlan): string =>
+export const movePlanSummary = ({ moves, bytes, expectedMs }: MovePlan): string =>
   moves.length === 0
     ? 'nothing to move'
     : `${plural(moves.length, 'move')}, ${bytesText(bytes)} to copy, about ${secondsText(expectedMs)}`;
@@ -43,10 +43,12 @@ export function movesText(listed: ListedMoves, style: Style): string {
     ]);
   const head = [...HEAD, 'progress', 'copied', 'limit', 'time left'];
   return [
-    ...(rows.length === 0 ? [] : [table(head, rows, style), ...moreLine(listed.moves.length), '']),
+    ...(rows.length === 0
+      ? []
+      : [formatTable(head, rows, style), ...moreLine(listed.moves.length), '']),
     movesSummary(listed),
     ...decommissionLines(listed),
-    ...stallLines(listed).map((line) => style.red(line)),
+    ...stalledMoveLines(listed).map((line) => style.red(line)),
   ].join('\n');
 }
 
@@ -59,7 +61,7 @@ export function movesSummary(listed: ListedMoves): string {
   }
   return [
     `${plural(moves.length, 'move')} running`,
-    ...(waiting === 0 ? [] : [`${count(waiting)} waiting`]),
+    ...(waiting === 0 ? [] : [`${formatCount(waiting)} waiting`]),
     `${bytesText(bytesLeft(listed))} to copy`,
     ...(remainingMs < 0 ? [] : [`${secondsText(remainingMs)} left`]),
   ].join(', ');
@@ -75,7 +77,7 @@ export const decommissionLines = ({ decommissions }: ListedMoves): string[] =>
   );
 
 /** Describes the stalled reassignments and decommissions. Reassignments with the same cause share one line. */
-export function stallLines({ moves, decommissions }: ListedMoves): string[] {
+export function stalledMoveLines({ moves, decommissions }: ListedMoves): string[] {
   const byCause = new Map<string, { readonly first: string; others: number }>();
   for (const { topic, partition, stalled } of moves) {
     const known = byCause.get(stalled);
@@ -90,7 +92,7 @@ export function stallLines({ moves, decommissions }: ListedMoves): string[] {
       ),
     ...[...byCause].map(
       ([cause, { first, others }]) =>
-        `${first} ${others === 0 ? 'is' : `and ${count(others)} more are`} stalled: ${cause}`,
+        `${first} ${others === 0 ? 'is' : `and ${formatCount(others)} more are`} stalled: ${cause}`,
     ),
   ].slice(0, ROWS_MAX);
 }
@@ -115,7 +117,7 @@ const isReordering = ({ from, to }: PlannedMove): boolean =>
   from.length === to.length && to.every((id) => from.includes(id));
 
 const moreLine = (rows: number): string[] =>
-  rows > ROWS_MAX ? [`… and ${count(rows - ROWS_MAX)} more; --json lists all`] : [];
+  rows > ROWS_MAX ? [`… and ${formatCount(rows - ROWS_MAX)} more; --json lists all`] : [];
 
 const timeLeft = ({ remainingMs }: RunningMove): string | undefined =>
   remainingMs < 0 ? undefined : secondsText(remainingMs);

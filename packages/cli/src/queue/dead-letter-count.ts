@@ -1,5 +1,5 @@
 /** Counts the records in a share group's dead-letter topic that `relevo queue redrive` would resend. */
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import { RelevoError } from '@relevo/client';
 import type { Admin, DescribedQueue } from '@relevo/client';
 import type { Style } from '../style.ts';
@@ -38,7 +38,7 @@ export async function withDeadLetters(admin: Admin, queue: DescribedQueue): Prom
 
 export function deadLettersText(letters: DeadLetterCount | null, style: Style): string {
   if (letters?.reason !== undefined)
-    return `dead letters not counted: ${printable(letters.reason)}`;
+    return `dead letters not counted: ${escapeControlCharacters(letters.reason)}`;
   if (letters === null || letters.count === 0) return '';
   return style.red((letters.isComplete ? '' : 'at least ') + plural(letters.count, 'dead letter'));
 }

@@ -1,5 +1,5 @@
 /** Formats the output of `relevo queue`: share groups (queues) and their records (jobs). */
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import type {
   DescribedQueuePartition,
   DescribedQueueSetting,
@@ -10,11 +10,11 @@ import { keyText } from '../group/group-view.ts';
 import {
   keyJson,
   problemLine,
-  reportLines,
-  reportNotes,
+  memberProblemLines,
+  memberNotes,
   stallAdvice,
 } from '../group/problem-view.ts';
-import { table } from '../output.ts';
+import { formatTable } from '../output.ts';
 import { bytesJson } from '../record-json.ts';
 import type { Style } from '../style.ts';
 import { plural } from '../units.ts';
@@ -35,7 +35,7 @@ export interface QueueLag {
   readonly deadLetters: DeadLetterCount | null;
 }
 
-export function lagOf({
+export function queueLagOf({
   group,
   isPaused,
   workers,
@@ -56,8 +56,8 @@ export function lagOf({
   };
 }
 
-export const lagsTable = (lags: readonly QueueLag[], style: Style): string =>
-  table(
+export const queueLagTable = (lags: readonly QueueLag[], style: Style): string =>
+  formatTable(
     ['queue', 'workers', 'unfinished', 'held', 'delayed', ''],
     lags.map(({ group, workers, lag, held, delayed, isPaused, deadLetters }) => [
       group,
@@ -83,9 +83,9 @@ export function queueText(queue: CountedQueue, style: Style): string {
       memberId,
       host,
       topics.join(','),
-      reportNotes(report).join(', '),
+      memberNotes(report).join(', '),
     ]);
-    parts.push(table(['worker', 'host', 'topics', ''], rows, style));
+    parts.push(formatTable(['worker', 'host', 'topics', ''], rows, style));
   }
   if (partitions.length > 0) {
     const rows = partitions.map((one) => [
@@ -97,12 +97,12 @@ export function queueText(queue: CountedQueue, style: Style): string {
       one.delayed,
     ]);
     parts.push(
-      table(['topic', 'partition', 'start', 'unfinished', 'held', 'delayed'], rows, style),
+      formatTable(['topic', 'partition', 'start', 'unfinished', 'held', 'delayed'], rows, style),
     );
   }
   parts.push(
     ...partitions.flatMap((partition) => stallLines(partition, style)),
-    ...workers.flatMap(({ memberId, report }) => reportLines(memberId, report, style)),
+    ...workers.flatMap(({ memberId, report }) => memberProblemLines(memberId, report, style)),
   );
   return [...parts, settingsTable(settings, style)].join('\n\n');
 }
@@ -134,7 +134,7 @@ export const queueJson = (queue: CountedQueue): object => ({
 });
 
 export const settingsTable = (settings: readonly DescribedQueueSetting[], style: Style): string =>
-  table(
+  formatTable(
     ['setting', 'value', ''],
     settings.map(({ name, value, isDefault }) => [
       name,
@@ -145,7 +145,7 @@ export const settingsTable = (settings: readonly DescribedQueueSetting[], style:
   );
 
 export const jobsTable = (jobs: readonly PeekedJob[], style: Style): string =>
-  table(
+  formatTable(
     ['topic', 'partition', 'offset', 'state', 'attempts', 'key', 'value', 'last error'],
     jobs.map((job) => [
       job.topic,
@@ -171,7 +171,7 @@ export function jobText(job: JobStatus): string {
   return [
     `job ${offset} of ${topic}-${partition}: ${stateText(job)}`,
     ...facts.flatMap(([name, value]) =>
-      value === undefined ? [] : [`${name}: ${printable(String(value))}`],
+      value === undefined ? [] : [`${name}: ${escapeControlCharacters(String(value))}`],
     ),
   ].join('\n');
 }

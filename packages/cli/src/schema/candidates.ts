@@ -2,9 +2,9 @@
 import { readFile } from 'node:fs/promises';
 import { parse, resolve } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
-import { savedText } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/saved-text';
 import type { RegisteredSchema, SchemasAdmin } from '@relevo/client';
-import { contextOf, qualified, unqualified } from '@relevo/domain/schema-contexts';
+import { contextOf, qualifiedSubject, unqualifiedSubject } from '@relevo/domain/schema-contexts';
 import type { RecordPart } from '@relevo/schema/framing';
 import { parseSchemaChoice } from '@relevo/schema/json-records';
 import type { SchemaType } from '@relevo/schema/schema';
@@ -25,19 +25,19 @@ export interface FileOptions {
   readonly reference?: readonly string[];
 }
 
-export interface Candidate {
+export interface CandidateSchema {
   readonly subject: string;
   readonly type: SchemaType;
   readonly text: string;
   readonly references: readonly {
     readonly name: string;
-    readonly to: Candidate | RegisteredSchema;
+    readonly to: CandidateSchema | RegisteredSchema;
   }[];
   /** The topics known to use this schema. Absent if it was loaded only because another schema references it. */
-  uses?: readonly Use[];
+  uses?: readonly SchemaUse[];
 }
 
-export interface Use {
+export interface SchemaUse {
   readonly topic: string;
   readonly part: RecordPart;
   /** The `keyForm` option of a topic defined in the user's code. Schema files have only `topic` and `part`. */
@@ -48,19 +48,19 @@ export interface Use {
 }
 
 /** Parses a subject named `TOPIC-key` or `TOPIC-value`. Returns undefined for any other name. */
-export function useOf(subject: string): Use | undefined {
-  const [, topic, part] = /^([\w.-]+)-(key|value)$/.exec(unqualified(subject)) ?? [];
+export function parseSubjectName(subject: string): SchemaUse | undefined {
+  const [, topic, part] = /^([\w.-]+)-(key|value)$/.exec(unqualifiedSubject(subject)) ?? [];
   return topic === undefined ? undefined : { topic, part: part === 'key' ? part : 'value' };
 }
 
 /** Loads the schemas in the files. Each comes after the schemas that it refers to. */
-export async function candidatesIn(
+export async function loadCandidateSchemas(
   files: readonly string[],
   options: FileOptions,
   schemas: SchemasAdmin,
-): Promise<Candidate[]> {
-  const found = new Map<string, Candidate>();
-  const add = (candidate: Candidate): Candidate => {
+): Promise<CandidateSchema[]> {
+  const found = new Map<string, CandidateSchema>();
+  const add = (candidate: CandidateSchema): CandidateSchema => {
     const known = found.get(candidate.subject) ?? candidate;
     if (known.text !== candidate.text)
       throw usageError(
@@ -73,14 +73,14 @@ export async function candidatesIn(
     subject: string,
     type: SchemaType,
     { text, references }: SchemaDefinition,
-  ): Candidate =>
+  ): CandidateSchema =>
     add({
       subject,
       type,
       text,
       references: references.map((each) => ({
         name: each.name,
-        to: addDefined(qualified(contextOf(subject), each.subject), type, each.definition),
+        to: addDefined(qualifiedSubject(contextOf(subject), each.subject), type, each.definition),
       })),
     });
   for (const file of files) {
@@ -107,19 +107,20 @@ async function fromFile(
   file: string,
   options: FileOptions,
   schemas: SchemasAdmin,
-): Promise<Candidate> {
-  const text = await readFile(file).then(savedText).catch(unreadable(file));
+): Promise<CandidateSchema> {
+  const text = await readFile(file).then(decodeTextFile).catch(unreadable(file));
   const { name: stem, ext } = parse(file);
   const { type = TYPES[ext.toLowerCase()] } = options;
   if (type === undefined) throw usageError(`name the format of ${file} with --type`);
   // Use the file name as the subject only if it looks like `orders-value`. Any other name is
   // probably not an existing subject, so the compatibility check would have nothing to compare
   // with, and always pass.
-  const { subject: named = options.topic ? `${options.topic}-value` : useOf(stem) && stem } =
-    options;
+  const {
+    subject: named = options.topic ? `${options.topic}-value` : parseSubjectName(stem) && stem,
+  } = options;
   if (named === undefined)
     throw usageError(`name the subject of ${file} with --topic or --subject`);
-  const use = useOf(named);
+  const use = parseSubjectName(named);
   const { topic = use?.topic } = options;
   const subject = topic === undefined ? named : await schemas.qualify(named, topic);
   const references = [];
@@ -129,7 +130,7 @@ async function fromFile(
     references.push({
       name,
       to: await schemas.get({
-        subject: qualified(contextOf(subject), chosen.subject),
+        subject: qualifiedSubject(contextOf(subject), chosen.subject),
         version: chosen.version ?? 0,
       }),
     });
@@ -149,7 +150,7 @@ interface TopicPart {
 }
 
 /** Runs a module and returns its typed topics, also those inside an exported object or array. */
-async function fromModule(file: string): Promise<(TopicPart & Use)[]> {
+async function fromModule(file: string): Promise<(TopicPart & SchemaUse)[]> {
   const { createJiti } = await import('jiti');
   const exported = await createJiti(import.meta.url, { fsCache: false })
     .import(resolve(file))

@@ -1,18 +1,18 @@
 /** `schema check --records`: tests a new schema on a topic's existing records, and stops at the first failure. */
 import { WriterSchemas, type Unframe } from '@relevo/schema/json-records';
-import { comparable, findingText } from '@relevo/schema/schema';
+import { schemaForComparison, findingText } from '@relevo/schema/schema';
 import type { Finding, Payload, PayloadError, Schema, SchemaSource } from '@relevo/schema/schema';
-import { rangesOf } from '../consume/ranges.ts';
+import { offsetRangesOf } from '../consume/ranges.ts';
 import type { CommandContext } from '../context.ts';
 import { CommandError } from '../exit-codes.ts';
 import { plural } from '../units.ts';
-import type { Use } from './candidates.ts';
+import type { SchemaUse } from './candidates.ts';
 
 export async function checkRecords(
   { connect, out }: CommandContext,
   subject: string,
   reader: Schema,
-  use: Use,
+  use: SchemaUse,
 ): Promise<{ readonly records: number; readonly error?: string }> {
   const { topic, part } = use;
   const relevo = await connect();
@@ -25,7 +25,7 @@ export async function checkRecords(
     isolation: 'read_committed',
   } as const;
   const ranges = await admin.describeTopic(topic).then(
-    () => rangesOf(admin, whole),
+    () => offsetRangesOf(admin, whole),
     (error: unknown) => {
       if (!(
         error instanceof Error &&
@@ -86,7 +86,7 @@ type JsonCheck = (payload: Payload, writer: SchemaSource | undefined) => Finding
  * directly, because its generated JSON Schema may omit custom rules, or treat unknown fields
  * differently.
  */
-function jsonCheckOf(schema: Schema, { reader }: Use): JsonCheck {
+function jsonCheckOf(schema: Schema, { reader }: SchemaUse): JsonCheck {
   if (reader === undefined) return (payload) => schema.check(payload);
   const reads = new Map<SchemaSource | undefined, (payload: Payload) => unknown>();
   return (payload, writer) => {
@@ -110,7 +110,7 @@ function findingIn(
     if (reader.type === 'JSON')
       return checkJson(written?.payload ?? { bytes, message: [] }, written?.source);
     if (written === undefined) return { path: '', message: 'it has no schema id' };
-    const writer = comparable(written.schema);
+    const writer = schemaForComparison(written.schema);
     if (typeof writer === 'string') return { path: '', message: `its schema ${writer}` };
     return reader.checkRead(written.payload, writer);
   } catch (thrown) {

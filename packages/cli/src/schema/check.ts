@@ -6,16 +6,16 @@ import type {
   SubjectSummary,
   SubjectVersion,
 } from '@relevo/client';
-import { unlessNotFound } from '@relevo/schema/json-records';
+import { undefinedIfNotFound } from '@relevo/schema/json-records';
 import { isDerived } from '@relevo/schema/json/derived/versions';
-import { SchemaError, comparable, findingText } from '@relevo/schema/schema';
+import { SchemaError, schemaForComparison, findingText } from '@relevo/schema/schema';
 import type { Finding, Schema, SchemaSource } from '@relevo/schema/schema';
 import type { CommandContext } from '../context.ts';
 import { CommandError, EXIT, usageError, type ExitCode } from '../exit-codes.ts';
 import { pathOption } from '../path-option.ts';
-import { runSteps, type Step } from '../steps.ts';
+import { checkAndRunSteps, type CheckedStep } from '../steps.ts';
 import { plural } from '../units.ts';
-import { candidatesIn, type Candidate, type FileOptions } from './candidates.ts';
+import { loadCandidateSchemas, type CandidateSchema, type FileOptions } from './candidates.ts';
 import { checkRecords } from './check-records.ts';
 import { keyMetadataOf } from './key-metadata.ts';
 
@@ -35,7 +35,7 @@ interface Verdict extends Partial<Pick<SubjectVersion, 'version' | 'id'>> {
   records?: number;
 }
 
-type Verdicts = Map<Candidate, Verdict>;
+type Verdicts = Map<CandidateSchema, Verdict>;
 
 export async function checkSchemas(
   context: CommandContext,
@@ -52,7 +52,7 @@ export async function registerSchemas(
 ): Promise<ExitCode> {
   const verdicts = await verdictsOn(context, files, options);
   const { admin } = await context.connect();
-  const registration = ([candidate, verdict]: [Candidate, Verdict]): Step => ({
+  const registration = ([candidate, verdict]: [CandidateSchema, Verdict]): CheckedStep => ({
     target: `subject ${candidate.subject}`,
     check: async () => {
       if (verdict.status === 'unchanged') return;
@@ -76,7 +76,7 @@ export async function registerSchemas(
     const due = [...verdicts].filter(
       ([candidate, { status }]) => status !== 'unchanged' || mayRenew(candidate),
     );
-    await runSteps(due.map(registration));
+    await checkAndRunSteps(due.map(registration));
   } else context.out.note('nothing was registered');
   return report(context, verdicts, options);
 }
@@ -85,7 +85,7 @@ export async function registerSchemas(
  * A JSON Schema generated from code counts as `unchanged` even if its descriptions or patterns were edited. It is
  * registered anyway, to store those edits. A key schema is not, because its new id would change the bytes of every key.
  */
-const mayRenew = ({ type, text, uses }: Candidate): boolean =>
+const mayRenew = ({ type, text, uses }: CandidateSchema): boolean =>
   type === 'JSON' &&
   isDerived(text) &&
   uses?.[0] !== undefined &&
@@ -100,7 +100,7 @@ async function verdictsOn(
   const { schemas } = (await context.connect()).admin;
   const paths = files.map((file) => pathOption(file, context.host.env));
   const verdicts: Verdicts = new Map();
-  for (const candidate of await candidatesIn(paths, options, schemas)) {
+  for (const candidate of await loadCandidateSchemas(paths, options, schemas)) {
     const { subject, type, uses } = candidate;
     if (options.records === true && uses?.length === 0)
       throw usageError(`--records needs the --topic of the subject ${subject}`);
@@ -142,7 +142,7 @@ async function verdictOn(
     // Parse the schema locally first, so that a parse error is reported instead of the broker's
     // error.
     parseStrictly();
-    return unlessNotFound(error);
+    return undefinedIfNotFound(error);
   };
   const known = isResolved ? await schemas.lookUp(request).catch(unlessUnknown) : undefined;
   if (known !== undefined)
@@ -181,7 +181,7 @@ async function compareHere(
   const warnings: string[] = [];
   for (const [age, { version }] of versions.toReversed().entries()) {
     const stored = await schemas.get({ subject, version });
-    const old = comparable(parseSchema(stored.type, stored));
+    const old = schemaForComparison(parseSchema(stored.type, stored));
     const textOf = (finding: Finding): string => `version ${version}: ${findingText(finding)}`;
     const level = age === 0 || compatibility.endsWith('TRANSITIVE') ? compatibility : 'NONE';
     if (typeof old === 'object' && old.type === schema.type) {
@@ -200,7 +200,7 @@ async function compareHere(
 
 /** Builds the registry request for a schema. References to schemas that are not registered yet get version 0. */
 const requestOf = (
-  { subject, type, text, references }: Candidate,
+  { subject, type, text, references }: CandidateSchema,
   verdicts: Verdicts,
 ): NewSchema => ({
   subject,
@@ -213,9 +213,9 @@ const requestOf = (
   })),
 });
 
-function sourceOf(candidate: Candidate): SchemaSource {
+function sourceOf(candidate: CandidateSchema): SchemaSource {
   const texts = new Map<string, string>();
-  const visit = ({ references }: Candidate): void => {
+  const visit = ({ references }: CandidateSchema): void => {
     for (const { name, to } of references.filter((each) => !texts.has(each.name))) {
       if ('id' in to) for (const each of to.imports) texts.set(each.name, each.text);
       else visit(to);

@@ -1,10 +1,10 @@
 /** Plans `schema import`: finds the schema versions to add or delete, and conflicts that would prevent that. */
 import { messageOf } from '@relevo/base/errors';
 import type { RegisteredSchema, SchemaQuery, SchemasAdmin, SubjectSummary } from '@relevo/client';
-import { contextOf, referencesIn } from '@relevo/domain/schema-contexts';
+import { contextOf, qualifyReferences } from '@relevo/domain/schema-contexts';
 import { exactJsonText, parseExactJson } from '@relevo/schema/exact-json';
 import { parseImported } from '@relevo/schema/formats';
-import { unlessNotFound } from '@relevo/schema/json-records';
+import { undefinedIfNotFound } from '@relevo/schema/json-records';
 import { IMPORTS_MAX, SCHEMA_BYTES_MAX, SOURCE_BYTES_MAX } from '@relevo/schema/limits';
 import { versionText, type RemoteVersion } from '@relevo/schema/remote-registry';
 import { SCHEMA_TYPES, SchemaError } from '@relevo/schema/schema';
@@ -43,7 +43,7 @@ export async function planImport(
   const unchecked: string[] = [];
   for (const given of versions) {
     const context = contextOf(given.subject);
-    const remote = { ...given, references: referencesIn(context, given.references) };
+    const remote = { ...given, references: qualifyReferences(context, given.references) };
     const [name, { id }] = [versionText(remote), remote];
     const existing = here.get(name);
     try {
@@ -112,7 +112,7 @@ async function checkId(
       .get({ ...query, preferredSubject: context })
       .then((found) => (contextOf(found.subject) === context ? found : undefined))
       .catch((error: unknown) =>
-        messageOf(error).includes('deleted permanently') ? 'erased' : unlessNotFound(error),
+        messageOf(error).includes('deleted permanently') ? 'erased' : undefinedIfNotFound(error),
       );
   const [byId, byGuid] = await Promise.all([
     find({ id }),

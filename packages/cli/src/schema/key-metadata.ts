@@ -1,24 +1,24 @@
 /** Chooses how record keys are serialized under a new key schema, in the same way as the SDK's producer does. */
 import { RelevoError } from '@relevo/client';
 import type { Admin } from '@relevo/client';
-import { firstKeyMetadata, hasKeyForms } from '@relevo/client/internal';
+import { firstKeySchemaMetadata, hasAmbiguousKeyEncoding } from '@relevo/client/internal';
 import type { SchemaSource } from '@relevo/schema/schema';
-import type { Candidate } from './candidates.ts';
+import type { CandidateSchema } from './candidates.ts';
 
 /** Matches the declaration of a map type in an Avro or Protobuf schema. */
 const MAP = /"type"\s*:\s*"map"|\bmap\s*</;
 
 export async function keyMetadataOf(
   admin: Admin,
-  { subject, type, text, uses = [] }: Candidate,
+  { subject, type, text, uses = [] }: CandidateSchema,
   source: SchemaSource,
 ): Promise<string> {
   const definition = { text, references: [] };
   let metadata = '';
   for (const use of uses.filter(({ part }) => part === 'key')) {
     const hasMaps = use.hasMaps ?? [source, ...source.imports].some((each) => MAP.test(each.text));
-    if (!hasKeyForms({ schemaType: type, definition, hasMaps })) return '';
-    metadata = await firstKeyMetadata(admin.schemas, { subject }, use, () =>
+    if (!hasAmbiguousKeyEncoding({ schemaType: type, definition, hasMaps })) return '';
+    metadata = await firstKeySchemaMetadata(admin.schemas, { subject }, use, () =>
       isEmpty(admin, use.topic),
     );
     if (metadata === '') break;

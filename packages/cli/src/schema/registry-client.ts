@@ -1,13 +1,13 @@
 /** An HTTP client that reads from an external schema registry, with credentials from the command line. */
 import { messageOf } from '@relevo/base/errors';
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import type { RegistryAnswer } from '@relevo/domain/registry-get';
 import { registryGet } from '@relevo/runtime/registry-get';
-import type { Get } from '@relevo/schema/remote-registry';
-import type { Host } from '../context.ts';
+import type { GetJson } from '@relevo/schema/remote-registry';
+import type { ProcessHost } from '../context.ts';
 import { CommandError, usageError } from '../exit-codes.ts';
 import { pathOption } from '../path-option.ts';
-import { askPassword, pemIn, secretIn } from '../security/secret-input.ts';
+import { askPassword, readPemFile, readSecretFile } from '../security/secret-input.ts';
 
 const QUOTED_LENGTH_MAX = 200;
 
@@ -21,10 +21,10 @@ export interface SourceOptions {
 }
 
 export async function registryClient(
-  host: Host,
+  host: ProcessHost,
   address: string,
   options: SourceOptions,
-): Promise<Get> {
+): Promise<GetJson> {
   if (!/^https?:\/\//i.test(address) || !URL.canParse(address))
     throw usageError('give the URL of the registry, such as https://registry.example.com:8081');
   const { origin, pathname, protocol, username, password } = new URL(address);
@@ -38,9 +38,9 @@ export async function registryClient(
   const authorization = await authorizationOf(host, options);
   const common = {
     authorization,
-    ca: sourceCa && pemIn(pathOption(sourceCa, host.env), 'CERTIFICATE'),
-    cert: sourceCert && pemIn(pathOption(sourceCert, host.env), 'CERTIFICATE'),
-    key: sourceKey && pemIn(pathOption(sourceKey, host.env), 'PRIVATE KEY'),
+    ca: sourceCa && readPemFile(pathOption(sourceCa, host.env), 'CERTIFICATE'),
+    cert: sourceCert && readPemFile(pathOption(sourceCert, host.env), 'CERTIFICATE'),
+    key: sourceKey && readPemFile(pathOption(sourceKey, host.env), 'PRIVATE KEY'),
   };
   return async (route) => {
     const path = pathname.replace(/\/$/, '') + route;
@@ -51,18 +51,23 @@ export async function registryClient(
       const hint = /self.signed|unable to (verify|get)/.test(why)
         ? '; name its CA with --source-ca'
         : '';
-      throw new CommandError(printable(`cannot read ${origin}${path}: ${why}${hint}`));
+      throw new CommandError(
+        escapeControlCharacters(`cannot read ${origin}${path}: ${why}${hint}`),
+      );
     }
   };
 }
 
-async function authorizationOf(host: Host, options: SourceOptions): Promise<string | undefined> {
+async function authorizationOf(
+  host: ProcessHost,
+  options: SourceOptions,
+): Promise<string | undefined> {
   const { sourceUser: user, sourcePasswordFile: file, sourceTokenFile } = options;
   if (sourceTokenFile !== undefined)
-    return `Bearer ${secretIn(pathOption(sourceTokenFile, host.env), 'token')}`;
+    return `Bearer ${readSecretFile(pathOption(sourceTokenFile, host.env), 'token')}`;
   if (user === undefined) return undefined;
   let password = file
-    ? secretIn(pathOption(file, host.env), 'password')
+    ? readSecretFile(pathOption(file, host.env), 'password')
     : host.env['RELEVO_SOURCE_PASSWORD'];
   if (host.stdin.isTTY === true)
     password ??= await askPassword(host, `Password of ${user} at the source`);

@@ -10,7 +10,7 @@ import type { Acl, DeadLetterRight, SecurityAdmin } from '@relevo/client';
  * the share groups that have lost write access to their dead-letter topic, and those that still
  * have it although the ACLs in `rules` cover that topic.
  */
-export async function watchQueues(
+export async function trackAffectedQueues(
   security: SecurityAdmin,
 ): Promise<(rules?: readonly Acl[]) => Promise<DeadLetterRight[]>> {
   const list = async (): Promise<readonly DeadLetterRight[]> => {
@@ -29,7 +29,7 @@ export async function watchQueues(
 }
 
 /** Appends a line for each share group to `text`, saying whether it can still write to its dead-letter topic. */
-export const withQueues = (text: string, queues: readonly DeadLetterRight[]): string =>
+export const withAffectedQueues = (text: string, queues: readonly DeadLetterRight[]): string =>
   [text, ...queues.map((one) => `queue ${one.queue} ${deadLetterText(one)}`)].join('\n');
 
 export function deadLetterText({ topic, user, allowed }: DeadLetterRight): string {

@@ -11,7 +11,7 @@ import { pathOption } from '../path-option.ts';
 import { chosenProfile, credentialsFor } from '../profiles.ts';
 import type { Environment } from '../style.ts';
 import { MECHANISMS, type CredentialSettings } from './credential-options.ts';
-import { askPassword, pemIn, secretIn, type Terminal } from './secret-input.ts';
+import { askPassword, readPemFile, readSecretFile, type Terminal } from './secret-input.ts';
 
 type Sources = readonly CredentialSettings[];
 
@@ -36,7 +36,9 @@ export async function securityFrom(
 export const CONNECT_TIMEOUT_MS = 15_000;
 
 /** Returns a transport for calls to specific brokers. It logs nothing, because commands report the failures. */
-export async function dialerWith(security: ConnectionSecurity): Promise<ClientPorts['transport']> {
+export async function createDialer(
+  security: ConnectionSecurity,
+): Promise<ClientPorts['transport']> {
   const { createClientPorts } = await import('@relevo/client/default-ports');
   return createClientPorts({
     clientId: 'relevo',
@@ -77,10 +79,10 @@ export function tlsFrom(sources: Sources, env: Environment): ConnectionOptions |
   const { 'tls-cert': cert, 'tls-key': key } = firstWith(sources, 'tls-cert', 'tls-key') ?? {};
   if (key && !cert) throw usageError('--tls-key (RELEVO_KEY) needs --tls-cert (RELEVO_CERT)');
   return {
-    ...(ca && { ca: pemIn(pathOption(ca, env), 'CERTIFICATE') }),
+    ...(ca && { ca: readPemFile(pathOption(ca, env), 'CERTIFICATE') }),
     ...(cert && {
-      cert: pemIn(pathOption(cert, env), 'CERTIFICATE'),
-      key: pemIn(pathOption(key || cert, env), 'PRIVATE KEY'),
+      cert: readPemFile(pathOption(cert, env), 'CERTIFICATE'),
+      key: readPemFile(pathOption(key || cert, env), 'PRIVATE KEY'),
     }),
   };
 }
@@ -114,7 +116,7 @@ async function loginFrom(
     firstWith(own, 'password', 'password-file') ?? {};
   const password =
     known ||
-    (file && secretIn(pathOption(file, host.env), 'password')) ||
+    (file && readSecretFile(pathOption(file, host.env), 'password')) ||
     (mayAsk && (await askPassword(host, `Password of ${username}`)));
   if (password) return { mechanism, username, password };
   throw usageError(
@@ -124,10 +126,10 @@ async function loginFrom(
 
 /** Returns a function that reads the token file anew each time, because a command may outlive its token. */
 function renewed(file: string): () => string {
-  let token = secretIn(file, 'token');
+  let token = readSecretFile(file, 'token');
   return () => {
     try {
-      token = secretIn(file, 'token');
+      token = readSecretFile(file, 'token');
     } catch {
       // Keep the previous token: the file is being replaced, or was a pipe that can be read only
       // once.

@@ -1,6 +1,6 @@
 /** Converts trust stores and key stores to PEM. As in Java, the content decides between JKS and PKCS #12. */
 import { X509Certificate, createPrivateKey } from 'node:crypto';
-import { savedText } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/saved-text';
 
 const PEM = /-----BEGIN ([A-Z\d ]+)-----(.*?)-----END \1-----/gs;
 const PEM_HEADER = /(?:Proc-Type|DEK-Info): \S+/g;
@@ -42,7 +42,10 @@ export async function readKeyStore(
 }
 
 /** Returns the certificate of the key, followed by its issuers. */
-export function chainOf(key: string, all: readonly X509Certificate[]): X509Certificate[] {
+export function certificateChainOf(
+  key: string,
+  all: readonly X509Certificate[],
+): X509Certificate[] {
   const chain: X509Certificate[] = [];
   let next = all.find((one) => one.checkPrivateKey(createPrivateKey(key)));
   while (next !== undefined && !chain.includes(next)) {
@@ -65,7 +68,7 @@ async function pemOf(bytes: Buffer, password: string, keyPassword?: string): Pro
     return texts.join('');
   }
   // PKCS #12 is an ASN.1 sequence that starts with the version 3.
-  if (!/^30(..)+02010330/.test(start)) return savedText(bytes, { lenient: true });
+  if (!/^30(..)+02010330/.test(start)) return decodeTextFile(bytes, { lenient: true });
   const { asn1, pem, pkcs12, pki } = (await import('node-forge')).default;
   const store = pkcs12.pkcs12FromAsn1(asn1.fromDer(bytes.toString('binary')), password);
   const texts = store.safeContents

@@ -5,8 +5,8 @@ import { ACTIONS, CLUSTER_NAME, RESOURCE_TYPES } from '@relevo/base/rights';
 import type { RightPattern, Tasks } from '@relevo/client';
 import type { CommandContext } from '../context.ts';
 import { usageError } from '../exit-codes.ts';
-import { connectionWords } from '../printed-commands.ts';
-import { shellOption, shellWord } from '@relevo/base/shell-words';
+import { connectionArguments } from '../printed-commands.ts';
+import { shellOption, quoteForShell } from '@relevo/base/shell-words';
 
 export interface RuleOptions extends Omit<Tasks, 'rights'> {
   readonly right?: readonly RightPattern[];
@@ -14,7 +14,7 @@ export interface RuleOptions extends Omit<Tasks, 'rights'> {
   readonly host?: string;
 }
 
-export const repeated = (name: string, before: readonly string[] = []): string[] => [
+export const collectNames = (name: string, before: readonly string[] = []): string[] => [
   ...before,
   name,
 ];
@@ -29,27 +29,27 @@ export const withRuleOptions = (command: Command): Command =>
   command
     .option('--produce <topics>', 'write to these topics', topics)
     .option('--consume <topics>', 'read these topics: alone, in a group or as jobs', topics)
-    .option('--group <name>', 'be a member of this group, or a worker of this queue', repeated)
+    .option('--group <name>', 'be a member of this group, or a worker of this queue', collectNames)
     .option(
       '--transact <id>',
       "use this transactional id; a processor needs 'processor:*', after its transactionalIdPrefix",
-      repeated,
+      collectNames,
     )
     .option('--manage <topics>', 'create, configure and delete these topics', topics)
-    .option('--manage-group <name>', 'configure and delete this group or queue', repeated)
-    .option('--read-schema <subject>', 'read the schemas of this subject', repeated)
-    .option('--register-schema <subject>', 'add versions to this subject', repeated)
+    .option('--manage-group <name>', 'configure and delete this group or queue', collectNames)
+    .option('--read-schema <subject>', 'read the schemas of this subject', collectNames)
+    .option('--register-schema <subject>', 'add versions to this subject', collectNames)
     .option(
       '--manage-schema <subject>',
       'configure this subject, and delete its versions',
-      repeated,
+      collectNames,
     )
     .option(
       '--mqtt-publish <filter>',
       "publish to these MQTT names, such as 'devices/{user}/#'",
-      repeated,
+      collectNames,
     )
-    .option('--mqtt-subscribe <filter>', 'receive these MQTT names', repeated)
+    .option('--mqtt-subscribe <filter>', 'receive these MQTT names', collectNames)
     .option('--monitor', 'see the cluster, its metrics, all topics and groups, but no records')
     .option(
       '--mirror',
@@ -79,14 +79,17 @@ const rights =
   (prefixed: boolean) =>
   (text: string, before: readonly RightPattern[] = []): RightPattern[] => {
     const [actionName = '', typeName = '', ...rest] = text.split(':');
-    const [action, type] = [choice(actionName, ACTIONS), choice(typeName, RESOURCE_TYPES)];
+    const [action, type] = [
+      parseChoice(actionName, ACTIONS),
+      parseChoice(typeName, RESOURCE_TYPES),
+    ];
     const name = rest.join(':') || (type === 'cluster' ? CLUSTER_NAME : '');
     if (name === '') throw new InvalidArgumentError(`Use ${action}:${type}:NAME.`);
     return [...before, { action, type, name, prefixed }];
   };
 
 /** Finds a name while ignoring case and separators, so that Kafka's `DESCRIBE_CONFIGS` is accepted too. */
-export function choice<Name extends string>(given: string, names: readonly Name[]): Name {
+export function parseChoice<Name extends string>(given: string, names: readonly Name[]): Name {
   const found = names.find(
     (name) => name.toLowerCase() === given.toLowerCase().replaceAll(/[-_ ]/g, ''),
   );
@@ -137,23 +140,23 @@ export function tasksOf(options: RuleOptions): Tasks & Pick<RuleOptions, 'host'>
   return { ...lists, monitor, mirror, operate, ...(host !== undefined && { host }) };
 }
 
-export type Who = { readonly user: string } | { readonly role: string };
+export type PrincipalChoice = { readonly user: string } | { readonly role: string };
 
 /** Parses a principal that is written as `NAME`, `user:NAME` or `role:NAME`. */
-export function whoIs(text: string): Who {
+export function parsePrincipal(text: string): PrincipalChoice {
   const name = text.replace(/^(user|role):/i, '');
   if (name === '') throw usageError('the name of a user or role must not be empty');
   return /^role:/i.test(text) ? { role: name } : { user: name };
 }
 
 /** Parses `NAME` or `user:NAME`, and refuses a role. */
-export function userNamed(text: string): string {
-  const who = whoIs(text);
+export function parseUserName(text: string): string {
+  const who = parsePrincipal(text);
   if ('role' in who) throw usageError(`${text} is a role; name one of its members`);
   return who.user;
 }
 
-export const principalOf = (who: Who): string =>
+export const principalOf = (who: PrincipalChoice): string =>
   'role' in who ? `Role:${who.role}` : `User:${who.user}`;
 
 /** The options of `relevo acl` that grant exactly one right, keyed by `action:type`. */
@@ -177,10 +180,10 @@ export function aclCommandLine(
 ): string {
   return [
     `relevo acl ${verb}`,
-    shellWord(principal.replace(/^User:(?!-|user:|role:)/i, '')),
+    quoteForShell(principal.replace(/^User:(?!-|user:|role:)/i, '')),
     ...new Set(patterns.map(optionOf)),
     ...(host === '*' ? [] : [shellOption('host', host)]),
-    ...connectionWords(connection),
+    ...connectionArguments(connection),
   ].join(' ');
 }
 

@@ -1,10 +1,10 @@
 import type { Acl } from '@relevo/base/rights';
-import { table } from '../output.ts';
+import { formatTable } from '../output.ts';
 import type { Style } from '../style.ts';
 import { resourceText } from './rule-options.ts';
 
 export const rulesTable = (rules: readonly Acl[], style: Style): string =>
-  table(
+  formatTable(
     ['who', 'rule', 'action', 'resource', 'host'],
     rules.map((rule) => [
       rule.principal,

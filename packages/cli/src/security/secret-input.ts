@@ -4,12 +4,12 @@ import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { messageOf } from '@relevo/base/errors';
-import { printable } from '@relevo/base/printable';
-import { savedText } from '@relevo/base/saved-text';
+import { escapeControlCharacters } from '@relevo/base/printable';
+import { decodeTextFile } from '@relevo/base/saved-text';
 import { usageError } from '../exit-codes.ts';
 import type { Environment } from '../style.ts';
 
-/** The part of a command's `Host` that a login needs. */
+/** The part of a command's `ProcessHost` that a login needs. */
 export interface Terminal {
   readonly stdin: Readable & { readonly isTTY?: boolean };
   readonly stderr: Writable;
@@ -17,10 +17,10 @@ export interface Terminal {
 }
 
 /** Reads a one-line secret from a file. It is trimmed, as in a broker's `sasl.admin.password.file`. */
-export const secretIn = (file: string, what: 'password' | 'token'): string =>
+export const readSecretFile = (file: string, what: 'password' | 'token'): string =>
   oneLine(textIn(file, what, false), file, what);
 
-export function pemIn(file: string, label: 'CERTIFICATE' | 'PRIVATE KEY'): string {
+export function readPemFile(file: string, label: 'CERTIFICATE' | 'PRIVATE KEY'): string {
   const what = label.toLowerCase();
   if (file.includes('-----BEGIN'))
     throw usageError(`give the path of the ${what}, not its content`);
@@ -39,7 +39,7 @@ export function pemIn(file: string, label: 'CERTIFICATE' | 'PRIVATE KEY'): strin
 /** A password that will be stored: typed twice on a terminal, or else all of stdin. */
 export async function passwordFromStdin(host: Terminal): Promise<string> {
   if (host.stdin.isTTY !== true)
-    return oneLine(savedText(await buffer(host.stdin)), 'stdin', 'password');
+    return oneLine(decodeTextFile(await buffer(host.stdin)), 'stdin', 'password');
   return askPassword(host, 'Password', 'Again');
 }
 
@@ -53,7 +53,7 @@ export async function askPassword(
   let password = '';
   try {
     for (const question of questions) {
-      stderr.write(`${printable(question)}: `);
+      stderr.write(`${escapeControlCharacters(question)}: `);
       const line = await lines.next();
       stderr.write('\n');
       if (line.done === true || line.value === '') throw usageError('no password was typed');
@@ -68,7 +68,7 @@ export async function askPassword(
 
 function textIn(file: string, what: string, lenient: boolean): string {
   try {
-    return savedText(readFileSync(file), { lenient });
+    return decodeTextFile(readFileSync(file), { lenient });
   } catch (thrown) {
     throw usageError(`cannot read the ${what} in ${file}: ${messageOf(thrown)}`);
   }

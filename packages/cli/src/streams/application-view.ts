@@ -1,13 +1,13 @@
 /** Shows stream applications, for `streams list` and `streams describe`. */
 import type { DescribedGroup, ReaderReport } from '@relevo/client';
 import { totalLag, type TotalLag } from '@relevo/domain/group-lag';
-import { partitionTimes } from '@relevo/domain/stream-times';
+import { partitionEventTimes } from '@relevo/domain/stream-times';
 import type { PartitionTime } from '@relevo/domain/stream-times';
 import { addressOf, applicationState, topologyEpochOf } from '@relevo/domain/stream-topology';
 import type { StoredTopology } from '@relevo/domain/stream-topology';
-import { lagCells, nameOf } from '../group/group-view.ts';
-import { reportLines } from '../group/problem-view.ts';
-import { table } from '../output.ts';
+import { lagCells, memberDisplayName } from '../group/group-view.ts';
+import { memberProblemLines } from '../group/problem-view.ts';
+import { formatTable } from '../output.ts';
 import type { Style } from '../style.ts';
 import { durationText, plural } from '../units.ts';
 
@@ -16,7 +16,7 @@ interface Lag extends Omit<TotalLag, 'lag'> {
   readonly lag: number | null;
 }
 
-export interface Summary extends Lag {
+export interface ApplicationSummary extends Lag {
   readonly id: string;
   readonly state: string;
   readonly instances: readonly {
@@ -30,18 +30,21 @@ export interface Summary extends Lag {
   }[];
 }
 
-export interface Description
-  extends Summary, Pick<StoredTopology, 'steps' | 'stores' | 'internalTopics'> {
+export interface ApplicationDescription
+  extends ApplicationSummary, Pick<StoredTopology, 'steps' | 'stores' | 'internalTopics'> {
   /** The topics that the application reads, including repartition topics. */
   readonly sources: readonly (Lag & { readonly topic: string })[];
   readonly times: readonly PartitionTime[];
 }
 
-export const summaryOf = (id: string, group: DescribedGroup | undefined): Summary => ({
+export const applicationSummaryOf = (
+  id: string,
+  group: DescribedGroup | undefined,
+): ApplicationSummary => ({
   id,
   state: applicationState(group?.state),
   instances: (group?.members ?? []).map((member) => ({
-    name: nameOf(member),
+    name: memberDisplayName(member),
     host: member.host,
     address: addressOf(member.memberId) ?? null,
     partitions: member.owned.length,
@@ -51,16 +54,16 @@ export const summaryOf = (id: string, group: DescribedGroup | undefined): Summar
   ...lagIn(group?.partitions),
 });
 
-export function descriptionOf(
+export function applicationDescriptionOf(
   id: string,
   { steps, stores, internalTopics }: StoredTopology,
   group: DescribedGroup | undefined,
-): Description {
+): ApplicationDescription {
   const sources = steps
     .flatMap(({ reads }) => reads ?? [])
     .map((topic) => ({ topic, ...lagIn(group?.partitions.filter((at) => at.topic === topic)) }));
-  const times = partitionTimes(stores, group?.partitions ?? []);
-  return { ...summaryOf(id, group), sources, times, steps, stores, internalTopics };
+  const times = partitionEventTimes(stores, group?.partitions ?? []);
+  return { ...applicationSummaryOf(id, group), sources, times, steps, stores, internalTopics };
 }
 
 function lagIn(partitions: DescribedGroup['partitions'] = []): Lag {
@@ -71,19 +74,19 @@ function lagIn(partitions: DescribedGroup['partitions'] = []): Lag {
 const cellsOf = (total: Lag): ReturnType<typeof lagCells> =>
   lagCells({ ...total, lag: total.lag ?? undefined });
 
-export const summariesTable = (summaries: readonly Summary[], style: Style): string =>
-  table(
+export const applicationsTable = (summaries: readonly ApplicationSummary[], style: Style): string =>
+  formatTable(
     ['application', 'state', 'instances', 'lag', 'behind by'],
     summaries.map((each) => [each.id, each.state, each.instances.length, ...cellsOf(each)]),
     style,
   );
 
-export function descriptionText(
-  { id, state, instances, sources, times, steps, stores }: Description,
+export function applicationText(
+  { id, state, instances, sources, times, steps, stores }: ApplicationDescription,
   style: Style,
 ): string {
-  const section = (head: string[], rows: Parameters<typeof table>[1]): string[] =>
-    rows.length === 0 ? [] : [table(head, rows, style)];
+  const section = (head: string[], rows: Parameters<typeof formatTable>[1]): string[] =>
+    rows.length === 0 ? [] : [formatTable(head, rows, style)];
   return [
     `${style.bold(id)}: ${state}, ${plural(instances.length, 'instance')}`,
     ...section(
@@ -96,7 +99,7 @@ export function descriptionText(
         partitions,
       ]),
     ),
-    ...instances.flatMap(({ name, report }) => reportLines(name, report, style)),
+    ...instances.flatMap(({ name, report }) => memberProblemLines(name, report, style)),
     ...section(
       ['topic', 'lag', 'behind by'],
       sources.map((source) => [source.topic, ...cellsOf(source)]),

@@ -1,5 +1,5 @@
 /** What the cluster knows about a stream application. */
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import { RelevoError } from '@relevo/client';
 import type { Admin, DescribedGroup } from '@relevo/client';
 import { TOPOLOGY_SUFFIX, applicationIds } from '@relevo/domain/stream-topology';
@@ -9,7 +9,7 @@ import { CommandError } from '../exit-codes.ts';
 const INTERNAL_TOPIC = /^([^.]+)\.(?:.+\.changelog|.+\.repartition|streams-inputs)$/;
 
 /** Returns a `catch` handler that swallows errors with this code, and rethrows all others. */
-export const ignoring =
+export const ignoreErrorCode =
   (code: RelevoError['code']) =>
   (error: unknown): undefined => {
     if (!(error instanceof RelevoError && error.code === code)) throw error;
@@ -19,15 +19,18 @@ export const topicNames = async (admin: Admin): Promise<string[]> =>
   (await admin.listTopics()).map(({ topic }) => topic).toSorted();
 
 /** Describes the application's group. Undefined if no instance has joined yet, or the group was deleted. */
-export const groupOf = (admin: Admin, id: string): Promise<DescribedGroup | undefined> =>
-  admin.describeGroup(id).catch(ignoring('GROUP_ID_NOT_FOUND'));
+export const describeApplicationGroup = (
+  admin: Admin,
+  id: string,
+): Promise<DescribedGroup | undefined> =>
+  admin.describeGroup(id).catch(ignoreErrorCode('GROUP_ID_NOT_FOUND'));
 
-export function checkExists(id: string, topics: readonly string[]): void {
+export function checkApplicationExists(id: string, topics: readonly string[]): void {
   const ids = applicationIds(topics);
   if (ids.includes(id)) return;
   const known = ids.join(', ') || 'none';
   throw new CommandError(
-    printable(
+    escapeControlCharacters(
       `there is no stream application "${id}", or you may not see its topic "${id}${TOPOLOGY_SUFFIX}"; applications: ${known}`,
     ),
   );

@@ -8,7 +8,7 @@
  */
 
 /** The group's timeouts, which the coordinator sends in its heartbeat responses. */
-export interface Timeouts {
+export interface GroupTimeouts {
   readonly heartbeatIntervalMs: number;
   readonly sessionTimeoutMs: number;
   readonly disconnectGraceMs: number;
@@ -25,31 +25,31 @@ const GRACE_MARGIN_MS = 500;
 /** A timer that is this late means that the process was blocked. */
 const LATE_MS = 500;
 
-export class Lease {
-  #timeouts: Timeouts | undefined;
+export class MemberLease {
+  #timeouts: GroupTimeouts | undefined;
   /** When the last answered heartbeat was sent. */
   #sentMs = 0;
   #isCut = false;
   /** When the member's next timer is due. If it fires much later, the event loop was blocked. */
-  #nextMs = Infinity;
+  #timerDueMs = Infinity;
   /** When this process was found to have been blocked. Only a heartbeat sent after that confirms the lease. */
   #blockedMs = -Infinity;
 
   /** A heartbeat was answered: the member still has its partitions. */
-  renew(sentMs: number, timeouts: Timeouts): void {
+  renew(sentMs: number, timeouts: GroupTimeouts): void {
     this.#timeouts = timeouts;
     this.#sentMs = sentMs;
     this.#isCut = false;
   }
 
   /** Notes that the member's timer has fired, and when it is next due. A late timer reveals a blocked event loop. */
-  awake(nowMs: number, nextMs: number): void {
-    this.#notice(nowMs);
-    this.#nextMs = nextMs;
+  noteTimerFired(nowMs: number, nextMs: number): void {
+    this.#detectBlockedEventLoop(nowMs);
+    this.#timerDueMs = nextMs;
   }
 
   /** Shortens the lease after a disconnect, as the coordinator may then evict the member before its session timeout. */
-  cut(): void {
+  shortenAfterDisconnect(): void {
     this.#isCut = true;
   }
 
@@ -74,15 +74,15 @@ export class Lease {
   }
 
   /** Call this before each record is handed out. */
-  at(nowMs: number): LeaseState {
+  stateAt(nowMs: number): LeaseState {
     if (nowMs >= this.endMs) return 'over';
-    this.#notice(nowMs);
+    this.#detectBlockedEventLoop(nowMs);
     return this.#sentMs < this.#blockedMs ? 'unsure' : 'held';
   }
 
-  #notice(nowMs: number): void {
-    if (nowMs < this.#nextMs + LATE_MS) return;
+  #detectBlockedEventLoop(nowMs: number): void {
+    if (nowMs < this.#timerDueMs + LATE_MS) return;
     this.#blockedMs = nowMs;
-    this.#nextMs = Infinity;
+    this.#timerDueMs = Infinity;
   }
 }

@@ -9,8 +9,8 @@
  * uses this class, and so do brokers that join a group on behalf of clients without an SDK.
  */
 import { partitionName } from '@relevo/base/ids';
-import { Lease } from './lease.ts';
-import type { Timeouts } from './lease.ts';
+import { MemberLease } from './lease.ts';
+import type { GroupTimeouts } from './lease.ts';
 
 export interface GroupPartition {
   readonly topicId: string;
@@ -48,14 +48,14 @@ export interface Heartbeat
   readonly owned?: Assignment;
 }
 
-export interface HeartbeatAnswer extends Timeouts {
+export interface HeartbeatResult extends GroupTimeouts {
   readonly memberEpoch: number;
   /** Undefined: unchanged. */
   readonly assignment: Assignment | undefined;
 }
 
 /** The next change to a member's partitions in a rebalance. It gives up old ones before it takes new ones. */
-export type Step =
+export type RebalanceStep =
   | { readonly kind: 'give up'; readonly partitions: readonly GroupPartition[] }
   | { readonly kind: 'take'; readonly partitions: readonly GroupPartition[] };
 
@@ -66,7 +66,7 @@ const LEAVE_FOR_A_WHILE = -2;
 
 export class MemberState {
   readonly facts: MemberFacts;
-  readonly lease: Lease = new Lease();
+  readonly lease: MemberLease = new MemberLease();
   #epoch = JOIN;
   readonly #owned = new Map<string, GroupPartition>();
   #target: ReadonlyMap<string, GroupPartition> = new Map();
@@ -90,14 +90,14 @@ export class MemberState {
    * The partitions to report as owned: the current ones and the assigned ones. Without the latter,
    * the coordinator could give a partition to another member just as this one starts to read it.
    */
-  get #claims(): ReadonlyMap<string, GroupPartition> {
+  get #partitionsToReport(): ReadonlyMap<string, GroupPartition> {
     return new Map([...this.#target, ...this.#owned]);
   }
 
   /** Whether the owned partitions have changed since they were last reported. The coordinator may wait for that. */
-  get hasNews(): boolean {
+  get hasUnreportedChanges(): boolean {
     if (!this.isMember) return false;
-    const claims = this.#claims;
+    const claims = this.#partitionsToReport;
     const reported = this.#reported;
     return reported?.size !== claims.size || ![...claims.keys()].every((key) => reported.has(key));
   }
@@ -105,8 +105,8 @@ export class MemberState {
   /** Builds the next heartbeat. The first one on a new stream (`isFirst`) carries the member's full state. */
   heartbeat(isFirst: boolean): Heartbeat {
     const { group, memberId, instanceId = '', ...facts } = this.facts;
-    const claims = this.#claims;
-    const owned = isFirst || !this.isMember || this.hasNews;
+    const claims = this.#partitionsToReport;
+    const owned = isFirst || !this.isMember || this.hasUnreportedChanges;
     if (owned) this.#reported = new Set(claims.keys());
     return {
       group,
@@ -126,7 +126,7 @@ export class MemberState {
   }
 
   /** Applies the response to a heartbeat that was sent at `sentMs`. */
-  answered(answer: HeartbeatAnswer, sentMs: number): void {
+  applyResponse(answer: HeartbeatResult, sentMs: number): void {
     const { memberEpoch, assignment } = answer;
     this.lease.renew(sentMs, answer);
     this.#epoch = memberEpoch;
@@ -137,7 +137,7 @@ export class MemberState {
   }
 
   /** Returns the next step towards the target assignment, or undefined if it is reached. */
-  nextStep(): Step | undefined {
+  nextStep(): RebalanceStep | undefined {
     if (!this.isMember) return undefined;
     const surplus = [...this.#owned].filter(([key]) => !this.#target.has(key));
     if (surplus.length > 0) return { kind: 'give up', partitions: surplus.map(([, each]) => each) };
@@ -146,7 +146,7 @@ export class MemberState {
     return undefined;
   }
 
-  did({ kind, partitions }: Step): void {
+  completeStep({ kind, partitions }: RebalanceStep): void {
     for (const each of partitions) {
       const key = partitionName(each.topicId, each.partition);
       if (kind === 'take') this.#owned.set(key, each);

@@ -16,7 +16,7 @@ export interface RenewedMember {
   readonly memberEpoch: number;
 }
 
-export interface Renewal<Answer> {
+export interface BatchedHeartbeat<Answer> {
   readonly member: RenewedMember;
   /** Sends one message that renews the sessions of all `members`. `onAnswers` gets `[]` if it is not answered. */
   carry(members: readonly RenewedMember[], onAnswers: (answers: readonly Answer[]) => void): void;
@@ -24,22 +24,22 @@ export interface Renewal<Answer> {
   done(answer: Answer | undefined): void;
 }
 
-export class Renewals<Answer extends Pick<RenewedMember, 'memberEpoch'>> {
+export class HeartbeatBatcher<Answer extends Pick<RenewedMember, 'memberEpoch'>> {
   readonly #timers: Pick<Timers, 'after'>;
-  readonly #waiting: Renewal<Answer>[] = [];
+  readonly #waiting: BatchedHeartbeat<Answer>[] = [];
 
   constructor(timers: Pick<Timers, 'after'>) {
     this.#timers = timers;
   }
 
-  add(renewal: Renewal<Answer>): void {
+  add(renewal: BatchedHeartbeat<Answer>): void {
     if (this.#waiting.push(renewal) > 1) return;
     this.#timers.after(GATHER_MS, () => {
       while (this.#waiting.length > 0) this.#send(this.#waiting.splice(0, MEMBERS_MAX));
     });
   }
 
-  #send(renewals: readonly Renewal<Answer>[]): void {
+  #send(renewals: readonly BatchedHeartbeat<Answer>[]): void {
     const onAnswers = (answers: readonly Answer[]): void => {
       for (const [at, renewal] of renewals.entries()) {
         const answer = answers[at];

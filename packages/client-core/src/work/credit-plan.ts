@@ -7,7 +7,7 @@
  * without a round trip. If several do so at once, the worker gives the surplus jobs back.
  */
 
-export interface Source {
+export interface CreditSource {
   /** 0 is the highest priority. */
   readonly rank: number;
   /** How many more jobs the leader may send. It is negative if the worker revoked credit that was already used. */
@@ -22,7 +22,7 @@ export interface Source {
   askedMs: number;
 }
 
-export interface Demand {
+export interface JobDemand {
   /** Jobs that could be started now. */
   readonly free: number;
   /** How many jobs to fetch in advance, in addition to those that the worker can start now. */
@@ -31,13 +31,13 @@ export interface Demand {
 
 /** Decides how many jobs each leader may send per topic. `buffered` counts jobs received but not yet started. */
 export function planCredit(
-  sources: readonly Source[],
-  { free, prefetch }: Demand,
+  sources: readonly CreditSource[],
+  { free, prefetch }: JobDemand,
   buffered: number,
   nowMs: number,
 ): void {
   const wanted = free + prefetch;
-  let next: Source | undefined;
+  let next: CreditSource | undefined;
   let lastTurn = 0;
   for (const source of sources) {
     lastTurn = Math.max(lastTurn, source.turn);
@@ -62,7 +62,7 @@ export function planCredit(
   setCredit(next, Math.max(0, next.credit) + wanted - expected);
 }
 
-function setCredit(source: Source, credit: number): void {
+function setCredit(source: CreditSource, credit: number): void {
   source.unsent += credit - source.credit;
   source.credit = credit;
 }

@@ -25,7 +25,9 @@ export interface DeadLetter {
 }
 
 /** Parses the dead-letter headers of a record. If it was dead-lettered several times, the last ones count. */
-export function deadLetterIn({ headers }: Pick<DeadLetter, 'headers'>): DeadLetter | undefined {
+export function parseDeadLetterHeaders({
+  headers,
+}: Pick<DeadLetter, 'headers'>): DeadLetter | undefined {
   const origin = headers.findLast(({ key }) => PREFIXES.some((one) => key === `${one}topic`));
   if (origin === undefined) return undefined;
   const prefix = origin.key.slice(0, -'topic'.length);

@@ -4,25 +4,27 @@
  * meanwhile. A job is lost if its claim is refused, or if no leader vouches for it in time.
  */
 import { ERRORS } from '@relevo/base/errors';
-import { ALREADY, FAILOVER_MAX_MS, lostLock } from './held-job.ts';
-import type { HeldJob, JobOrigin, OnOutcome } from './held-job.ts';
+import { ALREADY_ACKNOWLEDGED_MESSAGES, FAILOVER_MAX_MS, lostLockFailure } from './held-job.ts';
+import type { HeldJob, JobOrigin, AcknowledgementCallback } from './held-job.ts';
 import type { LeaderLink } from './leader-link.ts';
-import type { ClaimAnswer, JobAction, PartitionClaim } from './leader-messages.ts';
-import { settle } from './pending-acknowledgements.ts';
-import type { Entry } from './pending-acknowledgements.ts';
+import type { ClaimResult, JobAction, PartitionClaim } from './leader-messages.ts';
+import { settleAcknowledgement } from './pending-acknowledgements.ts';
+import type { PendingAcknowledgement } from './pending-acknowledgements.ts';
 
 /** The partition and the epoch of its new leader. */
 type Target = Omit<PartitionClaim, 'id' | 'jobs'>;
 
-export class HandOver implements JobOrigin {
+export class JobHandover implements JobOrigin {
   target: Target;
   isDone = false;
   /** The jobs to claim, each with the acknowledgements that wait for the new leader. */
-  readonly #jobs = new Map<HeldJob, Entry[]>();
+  readonly #jobs = new Map<HeldJob, PendingAcknowledgement[]>();
   readonly #endMs: number;
   #obstacle = 'no answer';
   /** The last claim that was sent. If its answer is lost, the leader may have locked the jobs for this link. */
-  #asked: { readonly target: Target; readonly link: LeaderLink; isInFlight: boolean } | undefined;
+  #lastClaim:
+    | { readonly target: Target; readonly link: LeaderLink; isInFlight: boolean }
+    | undefined;
 
   constructor(target: Target, nowMs: number) {
     this.target = target;
@@ -43,28 +45,29 @@ export class HandOver implements JobOrigin {
   }
 
   /** Keeps an acknowledgement for the new leader. */
-  hold(entry: Entry): void {
+  holdAcknowledgement(entry: PendingAcknowledgement): void {
     const entries = this.#jobs.get(entry.job);
-    if (entries === undefined) settle(entry, lostLock('the leader of its partition has changed'));
+    if (entries === undefined)
+      settleAcknowledgement(entry, lostLockFailure('the leader of its partition has changed'));
     else entries.push(entry);
   }
 
-  acknowledge(job: HeldJob, action: JobAction, done?: OnOutcome): void {
+  acknowledge(job: HeldJob, action: JobAction, done?: AcknowledgementCallback): void {
     if (job.ended !== undefined)
       return done?.({ code: 'INVALID_RECORD_STATE', message: job.ended });
-    if (action.case !== 'renew') job.ended = ALREADY[action.case];
-    this.hold({ job, action, done });
+    if (action.case !== 'renew') job.ended = ALREADY_ACKNOWLEDGED_MESSAGES[action.case];
+    this.holdAcknowledgement({ job, action, done });
   }
 
   lose(job: HeldJob, why: string): void {
     const entries = this.#jobs.get(job) ?? [];
-    const failure = lostLock(why);
+    const failure = lostLockFailure(why);
     this.#jobs.delete(job);
     if (job.ended === undefined) {
       job.ended = failure.message;
       job.onLost?.(failure);
     }
-    for (const entry of entries) settle(entry, failure);
+    for (const entry of entries) settleAcknowledgement(entry, failure);
   }
 
   /** Gives up the jobs whose time is over, and sends the claim unless one is in flight. Call it regularly. */
@@ -79,12 +82,12 @@ export class HandOver implements JobOrigin {
     }
     this.isDone ||= nowMs >= this.#endMs;
     const { target, jobs } = this;
-    const before = this.#asked?.target === target ? this.#asked : undefined;
+    const before = this.#lastClaim?.target === target ? this.#lastClaim : undefined;
     if (this.isDone || before?.isInFlight === true) return;
     const link = before?.link.isOpen === true ? before.link : linkToLeader();
     if (link === undefined) return;
     const asked = { target, link, isInFlight: true };
-    this.#asked = asked;
+    this.#lastClaim = asked;
     const claimed = jobs.map(({ topicId, record: { offset }, leaderEpoch, attempt }) => ({
       topicId,
       offset,
@@ -93,17 +96,18 @@ export class HandOver implements JobOrigin {
     }));
     link.claim({ ...target, jobs: claimed }, (answer) => {
       asked.isInFlight = false;
-      if (answer !== undefined && target === this.target) this.#answered(answer, link, jobs, nowMs);
+      if (answer !== undefined && target === this.target)
+        this.#onClaimResponse(answer, link, jobs, nowMs);
     });
   }
 
-  #answered(
-    { error, message, refused }: ClaimAnswer,
+  #onClaimResponse(
+    { error, message, refused }: ClaimResult,
     link: LeaderLink,
     jobs: readonly HeldJob[],
     sentMs: number,
   ): void {
-    // `ClaimAnswer` in `queues.proto` says what these errors promise.
+    // `ClaimResult` in `queues.proto` says what these errors promise.
     const restartsLocks = error === 0 || error === ERRORS.COORDINATOR_LOAD_IN_PROGRESS.number;
     this.#obstacle = message;
     if (!restartsLocks && error !== ERRORS.LEADER_NOT_AVAILABLE.number) return;
@@ -118,7 +122,7 @@ export class HandOver implements JobOrigin {
       if (reasons.has(job)) continue;
       this.#jobs.delete(job);
       job.leaderEpoch = this.target.leaderEpoch;
-      link.adopt(job, entries.map(takeOver));
+      link.adoptClaimedJob(job, entries.map(takeOver));
     }
     for (const job of this.#jobs.keys())
       this.lose(job, `the new leader of its partition says that ${reasons.get(job)}`);
@@ -126,7 +130,7 @@ export class HandOver implements JobOrigin {
 }
 
 /** Copies an acknowledgement for the new leader, without the doubts and retries from the old one. It is still reported once. */
-function takeOver(entry: Entry): Entry {
+function takeOver(entry: PendingAcknowledgement): PendingAcknowledgement {
   const { job, action, done } = entry;
   entry.done = undefined;
   return { job, action, done };

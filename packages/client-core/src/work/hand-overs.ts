@@ -1,9 +1,9 @@
-/** Notices when a worker's partitions get new leader epochs, and runs a `HandOver` for each such partition. */
+/** Notices when a worker's partitions get new leader epochs, and runs a `JobHandover` for each such partition. */
 import { partitionName } from '@relevo/base/ids';
 import type { Ports, TimerHandle } from '@relevo/base/ports';
-import { HandOver } from './hand-over.ts';
+import { JobHandover } from './hand-over.ts';
 import type { HeldJob } from './held-job.ts';
-import type { LeaderLink, LinkEvents } from './leader-link.ts';
+import type { LeaderLink, LeaderLinkEvents } from './leader-link.ts';
 
 /** How often a claim is repeated until the new leader decides on it. */
 const RETRY_MS = 100;
@@ -15,18 +15,18 @@ export interface PartitionLeader {
 }
 
 interface HandOversDeps
-  extends Pick<Ports, 'clock' | 'timers'>, Pick<LinkEvents, 'awaitsFailover' | 'onChanged'> {
+  extends Pick<Ports, 'clock' | 'timers'>, Pick<LeaderLinkEvents, 'awaitsFailover' | 'onChanged'> {
   readonly links: ReadonlySet<LeaderLink>;
   readonly linkTo: (address: string) => LeaderLink | undefined;
 }
 
-export class HandOvers {
+export class JobHandovers {
   /** Whether a leader has said that the cluster takes claims. */
   areSupported = false;
   readonly #topics: readonly string[];
   readonly #deps: HandOversDeps;
   /** By the name of the partition. */
-  readonly #running = new Map<string, HandOver>();
+  readonly #running = new Map<string, JobHandover>();
   /** The leaders that the worker knows, by the topic's index and then by partition. */
   #leaders: readonly (readonly PartitionLeader[])[] = [];
   #timer: TimerHandle | undefined;
@@ -46,7 +46,7 @@ export class HandOvers {
   }
 
   /** Whether a job comes from a leader that is known to be replaced. It cannot be claimed, so it must not start. */
-  isLate(job: HeldJob): boolean {
+  isFromReplacedLeader(job: HeldJob): boolean {
     return this.areSupported && job.leaderEpoch < (this.#leaderOf(job)?.leaderEpoch ?? -1);
   }
 
@@ -55,7 +55,7 @@ export class HandOvers {
     this.#leaders = leaders;
     if (!this.areSupported) {
       for (const link of this.#deps.links) {
-        link.loseSoon((job) => {
+        link.loseJobsSoon((job) => {
           const now = this.#leaderOf(job);
           return (
             now !== undefined && now.leaderEpoch > job.leaderEpoch && now.address !== link.address
@@ -73,18 +73,18 @@ export class HandOvers {
         const target = { topic, partition, leaderEpoch };
         const known = this.#running.get(name);
         if (known?.isDone === false) known.target = target;
-        else this.#running.set(name, new HandOver(target, this.#deps.clock.monotonicMs()));
+        else this.#running.set(name, new JobHandover(target, this.#deps.clock.monotonicMs()));
         oldEpochs.set(name, oldEpoch);
       }),
     );
     if (oldEpochs.size === 0) return;
     // A job that was left out of the claim to one leader is never presented to a later one.
     const hasMoved = (job: HeldJob): boolean =>
-      this.isLate(job) && job.leaderEpoch >= (oldEpochs.get(nameOf(job)) ?? Infinity);
+      this.isFromReplacedLeader(job) && job.leaderEpoch >= (oldEpochs.get(nameOf(job)) ?? Infinity);
     for (const link of this.#deps.links) {
-      const { jobs, entries } = link.withdraw(hasMoved);
+      const { jobs, entries } = link.takeJobsForHandover(hasMoved);
       for (const job of jobs) this.#running.get(nameOf(job))?.add(job);
-      for (const entry of entries) this.#running.get(nameOf(entry.job))?.hold(entry);
+      for (const entry of entries) this.#running.get(nameOf(entry.job))?.holdAcknowledgement(entry);
     }
     this.#advance();
   }

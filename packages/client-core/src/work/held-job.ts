@@ -9,25 +9,30 @@ export const WORKER_TOPICS_MAX = 100;
 /** The longest time that a worker waits for a silent leader to be replaced, and then for the new one to take its jobs over. */
 export const FAILOVER_MAX_MS = 30_000;
 
-export const GIVE_BACK: JobAction = { case: 'giveBack', value: {} };
-export const RENEW: JobAction = { case: 'renew', value: { progress: undefined } };
+export const GIVE_BACK_ACTION: JobAction = { case: 'giveBack', value: {} };
+export const RENEW_ACTION: JobAction = { case: 'renew', value: { progress: undefined } };
 
 /** Why a job's acknowledgement failed. Only with the code REQUEST_TIMED_OUT may it have taken effect anyway. */
-export interface JobFailure {
+export interface AcknowledgementFailure {
   readonly code: ErrorCode;
   readonly message: string;
 }
 
 /** Called with the failure of an acknowledgement, or with undefined when the leader has confirmed it. */
-export type OnOutcome = (failure: JobFailure | undefined) => void;
+export type AcknowledgementCallback = (failure: AcknowledgementFailure | undefined) => void;
 
-/** Where a job must be acknowledged: the link to its leader, or a `HandOver` while the leader changes. */
+/** Where a job must be acknowledged: the link to its leader, or a `JobHandover` while the leader changes. */
 export interface JobOrigin {
   /**
    * Sends `action` to the leader, and calls `done` with the outcome, possibly synchronously. With
    * `canWait`, the acknowledgement may be delayed briefly, to be batched with others.
    */
-  acknowledge(job: HeldJob, action: JobAction, done?: OnOutcome, canWait?: boolean): void;
+  acknowledge(
+    job: HeldJob,
+    action: JobAction,
+    done?: AcknowledgementCallback,
+    canWait?: boolean,
+  ): void;
   /** Gives up the job's lock, and tells the application to stop. */
   lose(job: HeldJob, why: string): void;
 }
@@ -57,14 +62,14 @@ export interface HeldJob {
   /** Why the worker does not hold the job any more; undefined: it does. */
   ended: string | undefined;
   /** Called if the lock is lost before the job is acknowledged, and if the job is cancelled (`ended` is then not set). */
-  onLost: ((failure: JobFailure) => void) | undefined;
+  onLost: ((failure: AcknowledgementFailure) => void) | undefined;
 }
 
 export const jobName = ({ topic, record }: HeldJob): string =>
   `job ${record.offset} of ${partitionName(topic, record.partition)}`;
 
 /** The values of `HeldJob.ended` after an acknowledgement. */
-export const ALREADY = {
+export const ALREADY_ACKNOWLEDGED_MESSAGES = {
   accept: 'it was already accepted; acknowledge each job once',
   release: 'it was already released; acknowledge each job once',
   reject: 'it was already rejected; acknowledge each job once',
@@ -72,7 +77,7 @@ export const ALREADY = {
   giveBack: 'it was already given back; acknowledge each job once',
 } as const;
 
-export const lostLock = (why: string): JobFailure => ({
+export const lostLockFailure = (why: string): AcknowledgementFailure => ({
   code: 'INVALID_RECORD_STATE',
   message: `its lock was lost: ${why}; another worker may get the job`,
 });

@@ -24,7 +24,7 @@ export interface CopyLink extends Omit<Placed, 'headers'> {
  * Returns `TOPIC:PARTITION:OFFSET` of the first job that this one is a copy of, or else of the job
  * itself. A header that names another partition does not count: a handler has passed it on to a new job.
  */
-export function originOf({ topic, partition, offset, headers }: Placed): string {
+export function originalJobName({ topic, partition, offset, headers }: Placed): string {
   const prefix = `${topic}:${partition}:`;
   const value = headers.findLast(({ key }) => key === ORIGIN_HEADER)?.value;
   const named = value === undefined ? '' : utf8Decode(value);
@@ -36,12 +36,12 @@ export function originOf({ topic, partition, offset, headers }: Placed): string 
  * Returns the headers of a failed job's copy. The origin is left out if it alone would make the copy
  * larger than `batchBytesMax`, because such a job could never run again, and would stop every redrive.
  */
-export function copyHeaders(job: FailedRecord, batchBytesMax: number): Placed['headers'] {
+export function jobCopyHeaders(job: FailedRecord, batchBytesMax: number): Placed['headers'] {
   const own = job.headers.filter(({ key }) => key !== DELIVER_AT_HEADER);
   if (job.offset < 0) return own;
   const marked = [
     ...own.filter(({ key }) => key !== ORIGIN_HEADER),
-    { key: ORIGIN_HEADER, value: utf8Encode(originOf(job)) },
+    { key: ORIGIN_HEADER, value: utf8Encode(originalJobName(job)) },
   ];
   const fits = (headers: Placed['headers']): boolean => {
     const pairs = headers.map(({ key, value }): HeaderInput => [key, value ?? null]);

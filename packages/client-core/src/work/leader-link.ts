@@ -11,7 +11,7 @@
  *
  * After a disconnect, the leader keeps the locks for a grace period. The worker drops its jobs
  * after a shorter time (the `WorkerLease`), counted from when the leader last vouched, so before another
- * worker gets them. The exception is `LinkEvents.awaitsFailover`, with which a silent link only retires.
+ * worker gets them. The exception is `LeaderLinkEvents.awaitsFailover`, with which a silent link only retires.
  *
  * A link that has had nothing to do for a grace period rests: it has no lock at stake, so it sends
  * few heartbeats, and does not tick between them. Any message wakes it. The leader sends one before
@@ -21,14 +21,25 @@ import { ERRORS } from '@relevo/base/errors';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, Ports, StreamEvents, TimerHandle } from '@relevo/base/ports';
-import { JOB_CANCELLED } from '@relevo/domain/queue-headers';
-import { onWholeSecond } from '@relevo/base/sleep';
-import type { Source } from './credit-plan.ts';
-import { ALREADY, FAILOVER_MAX_MS, GIVE_BACK, RENEW, lostLock } from './held-job.ts';
-import type { HeldJob, JobFailure, JobOrigin, OnOutcome } from './held-job.ts';
+import { JOB_CANCELLED_MESSAGE } from '@relevo/domain/queue-headers';
+import { alignDelayToSecond } from '@relevo/base/sleep';
+import type { CreditSource } from './credit-plan.ts';
+import {
+  ALREADY_ACKNOWLEDGED_MESSAGES,
+  FAILOVER_MAX_MS,
+  GIVE_BACK_ACTION,
+  RENEW_ACTION,
+  lostLockFailure,
+} from './held-job.ts';
+import type {
+  HeldJob,
+  AcknowledgementFailure,
+  JobOrigin,
+  AcknowledgementCallback,
+} from './held-job.ts';
 import type {
   CancelledJob,
-  ClaimAnswer,
+  ClaimResult,
   JobAction,
   JobOutcome,
   LeaderWorkRequest,
@@ -40,7 +51,7 @@ import type {
   TopicLeaders,
 } from './leader-messages.ts';
 import { PendingAcknowledgements } from './pending-acknowledgements.ts';
-import type { Entry } from './pending-acknowledgements.ts';
+import type { PendingAcknowledgement } from './pending-acknowledgements.ts';
 import { WorkerLease } from './worker-lease.ts';
 
 const HEARTBEAT_PART = 1 / 6;
@@ -74,12 +85,12 @@ const HEARTBEAT = {
   rests: false,
 };
 
-export interface LinkOptions {
+export interface LeaderLinkOptions {
   readonly address: string;
   readonly open: Omit<OpenLeaderWork, 'resumes' | 'receiveBytesMax' | 'canClaim'>;
 }
 
-export interface LinkDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
+export interface LeaderLinkDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
   /** Opens a stream to the leader at this address. */
   readonly open: (
     address: string,
@@ -87,7 +98,7 @@ export interface LinkDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
   ) => MessageStream<LeaderWorkRequest>;
 }
 
-export interface LinkEvents {
+export interface LeaderLinkEvents {
   /** Whether jobs may go on after their leader has been silent for the lease, to be claimed at the next leader. */
   awaitsFailover(): boolean;
   /** Called with each message from the leader, before its jobs are passed on. */
@@ -105,26 +116,26 @@ export interface LinkEvents {
 }
 
 /** Called with the leader's answer to a claim, or with undefined if the stream has ended before. */
-type OnAnswer = (answer: ClaimAnswer | undefined) => void;
+type OnAnswer = (answer: ClaimResult | undefined) => void;
 
 export class LeaderLink implements JobOrigin {
   readonly address: string;
   /** For each topic of the worker, in order, the flow-control state: how many jobs this leader may still send. */
-  readonly sources: readonly Source[];
-  readonly #open: LinkOptions['open'];
-  readonly #deps: LinkDeps;
-  readonly #events: LinkEvents;
+  readonly sources: readonly CreditSource[];
+  readonly #open: LeaderLinkOptions['open'];
+  readonly #deps: LeaderLinkDeps;
+  readonly #events: LeaderLinkEvents;
   readonly #held = new Set<HeldJob>();
   readonly #pending = new PendingAcknowledgements();
   readonly #unsentClaims: PartitionClaim[] = [];
   readonly #claims = new Map<number, OnAnswer>();
   #lastClaim = 0;
   /** Whether the leader has said that jobs can be claimed and postponed in this cluster. */
-  #takesClaims = false;
+  #supportsClaims = false;
   #state: 'active' | 'retired' | 'leaving' | 'closed' = 'active';
   #stream: MessageStream<LeaderWorkRequest> | undefined;
   /** The leader has answered on the current stream. */
-  #isAnswered = false;
+  #hasResponse = false;
   /** Whether the leader has confirmed that it will send no more jobs on this stream. */
   #isStopped = false;
   #mustSend = false;
@@ -132,15 +143,19 @@ export class LeaderLink implements JobOrigin {
   readonly #lease: WorkerLease;
   #heartbeatMs = 0;
   /** Whether the last response has allowed a rest. A stalled partition does not, so that its end is noticed. */
-  #mayRest = false;
-  #rest: 'awake' | 'announced' | 'resting' = 'awake';
+  #maySuspendHeartbeats = false;
+  #heartbeatSuspension: 'awake' | 'announced' | 'resting' = 'awake';
   /** When the link last got a job, or sent more than a heartbeat. */
-  #usedMs = 0;
+  #lastActiveMs = 0;
   #wokeMs = -Infinity;
   #ticker: TimerHandle | undefined;
   #linger: TimerHandle | undefined;
 
-  constructor({ address, open }: LinkOptions, deps: LinkDeps, events: LinkEvents) {
+  constructor(
+    { address, open }: LeaderLinkOptions,
+    deps: LeaderLinkDeps,
+    events: LeaderLinkEvents,
+  ) {
     this.address = address;
     this.#open = open;
     this.#deps = deps;
@@ -172,23 +187,28 @@ export class LeaderLink implements JobOrigin {
     job.lockEndMs = sentMs + this.#lockMs - this.#marginMs;
   }
 
-  acknowledge(job: HeldJob, action: JobAction, done?: OnOutcome, canWait = false): void {
+  acknowledge(
+    job: HeldJob,
+    action: JobAction,
+    done?: AcknowledgementCallback,
+    canWait = false,
+  ): void {
     const nowMs = this.#deps.clock.monotonicMs();
     if (nowMs >= job.lockEndMs) this.#expire(job);
     if (job.ended !== undefined) {
       done?.({ code: 'INVALID_RECORD_STATE', message: job.ended });
       return;
     }
-    if (action.case === 'postpone' && !this.#takesClaims) return done?.(CANNOT_POSTPONE);
+    if (action.case === 'postpone' && !this.#supportsClaims) return done?.(CANNOT_POSTPONE);
     if (action.case === 'renew') {
       const { leaderEpoch } = job;
-      const renewed: OnOutcome = (failure) => {
-        this.#renewed(job, nowMs, leaderEpoch, failure);
+      const renewed: AcknowledgementCallback = (failure) => {
+        this.#onLockRenewed(job, nowMs, leaderEpoch, failure);
         done?.(failure);
       };
       this.#pending.add({ job, action, done: renewed });
     } else {
-      job.ended = ALREADY[action.case];
+      job.ended = ALREADY_ACKNOWLEDGED_MESSAGES[action.case];
       this.#held.delete(job);
       this.#pending.add({ job, action, done });
     }
@@ -204,10 +224,10 @@ export class LeaderLink implements JobOrigin {
     const credits = this.#state === 'active' ? this.#takeCredits() : [];
     // Hold acknowledgements back until the leader has responded on this stream. If we sent them and
     // the stream then failed to connect, we would have to report their outcome as unknown.
-    const canAcknowledge = this.#isAnswered && this.#pending.hasUnsent;
+    const canAcknowledge = this.#hasResponse && this.#pending.hasUnsent;
     if (credits.length > 0 || (canAcknowledge && (this.#mustSend || isIdle))) {
-      this.#send({ credits, acknowledgements: this.#pending.take() });
-      while (this.#pending.hasUnsent) this.#send({ acknowledgements: this.#pending.take() });
+      this.#send({ credits, acknowledgements: this.#pending.takeUnsent() });
+      while (this.#pending.hasUnsent) this.#send({ acknowledgements: this.#pending.takeUnsent() });
       this.#mustSend = false;
       this.#linger?.cancel();
       this.#linger = undefined;
@@ -218,7 +238,7 @@ export class LeaderLink implements JobOrigin {
   }
 
   /** Stops taking jobs from this leader. The stream is closed once all jobs from it are acknowledged or lost. */
-  retire(): void {
+  stopTakingJobs(): void {
     if (this.#state !== 'active') return;
     this.#state = 'retired';
     this.#send({ stop: true });
@@ -229,8 +249,11 @@ export class LeaderLink implements JobOrigin {
   }
 
   /** Removes and returns the jobs that must be claimed at a new leader, and their acknowledgements. */
-  withdraw(hasMoved: (job: HeldJob) => boolean): { jobs: Set<HeldJob>; entries: Entry[] } {
-    const entries = this.#pending.withdraw(hasMoved);
+  takeJobsForHandover(hasMoved: (job: HeldJob) => boolean): {
+    jobs: Set<HeldJob>;
+    entries: PendingAcknowledgement[];
+  } {
+    const entries = this.#pending.takeForHandover(hasMoved);
     // A pending renewal is no reason to claim a job: the job may have been lost or released since.
     const finished = entries.flatMap(({ job, action }) => (action.case === 'renew' ? [] : job));
     const jobs = new Set([...[...this.#held].filter(hasMoved), ...finished]);
@@ -249,7 +272,7 @@ export class LeaderLink implements JobOrigin {
   }
 
   /** Takes over a job whose claim the leader has granted, and sends the acknowledgements that have waited for that. */
-  adopt(job: HeldJob, entries: readonly Entry[]): void {
+  adoptClaimedJob(job: HeldJob, entries: readonly PendingAcknowledgement[]): void {
     job.origin = this;
     job.handOverMs = undefined;
     if (job.ended === undefined) this.#held.add(job);
@@ -258,8 +281,8 @@ export class LeaderLink implements JobOrigin {
   }
 
   /** Handles a leader change without claims. If the old leader still answers, its jobs get `HAND_OVER_MS` to finish. */
-  loseSoon(isReplaced: (job: HeldJob) => boolean): void {
-    if (!this.#isAnswered) return this.loseJobs(isReplaced, NEW_LEADER);
+  loseJobsSoon(isReplaced: (job: HeldJob) => boolean): void {
+    if (!this.#hasResponse) return this.loseJobs(isReplaced, NEW_LEADER);
     const untilMs = this.#deps.clock.monotonicMs() + HAND_OVER_MS;
     for (const job of this.#held) if (isReplaced(job)) job.handOverMs ??= untilMs;
   }
@@ -268,7 +291,7 @@ export class LeaderLink implements JobOrigin {
   abort(why: string): void {
     if (this.#state === 'closed') return;
     this.#state = 'closed';
-    this.#rest = 'awake';
+    this.#heartbeatSuspension = 'awake';
     this.#ticker?.cancel();
     this.#linger?.cancel();
     const stream = this.#stream;
@@ -276,7 +299,7 @@ export class LeaderLink implements JobOrigin {
     stream?.cancel(new RpcError('CANCELLED', why));
     this.loseJobs(() => true, why);
     this.#failSent(why);
-    this.#pending.failUnsent(lostLock(why));
+    this.#pending.failUnsent(lostLockFailure(why));
     this.#events.onClosed();
   }
 
@@ -303,43 +326,43 @@ export class LeaderLink implements JobOrigin {
 
   #send(request: Partial<LeaderWorkRequest>): void {
     const clockMs = Math.floor(this.#deps.clock.monotonicMs());
-    this.#usedMs = clockMs;
-    this.#wake();
+    this.#lastActiveMs = clockMs;
+    this.#resumeHeartbeats();
     this.#stream?.send({ ...HEARTBEAT, ...request, clockMs });
   }
 
-  #beat(nowMs: number): void {
+  #prepareHeartbeat(nowMs: number): void {
     this.#heartbeatMs = nowMs;
     this.#lease.sentHeartbeat(nowMs);
     const rests = this.#isIdle(nowMs);
-    this.#rest = rests ? 'announced' : 'awake';
+    this.#heartbeatSuspension = rests ? 'announced' : 'awake';
     this.#stream?.send({ ...HEARTBEAT, rests, clockMs: Math.floor(nowMs) });
   }
 
   #isIdle(nowMs: number): boolean {
-    const isUnused = nowMs - this.#usedMs >= this.#lease.graceMs && this.#claims.size === 0;
-    return isUnused && this.#mayRest && this.#state === 'active' && !this.#hasJobs;
+    const isUnused = nowMs - this.#lastActiveMs >= this.#lease.graceMs && this.#claims.size === 0;
+    return isUnused && this.#maySuspendHeartbeats && this.#state === 'active' && !this.#hasJobs;
   }
 
   /** Starts to tick again after a rest, and asks whether the leader is still there. */
-  #wake(): void {
-    const wasResting = this.#rest === 'resting';
-    this.#rest = 'awake';
+  #resumeHeartbeats(): void {
+    const wasResting = this.#heartbeatSuspension === 'resting';
+    this.#heartbeatSuspension = 'awake';
     if (!wasResting) return;
     this.#wokeMs = this.#deps.clock.monotonicMs();
     this.#scheduleTick();
-    this.#beat(this.#wokeMs);
+    this.#prepareHeartbeat(this.#wokeMs);
   }
 
   /** Rests if that is announced, and the leader has vouched for the heartbeat that said so. */
-  #reviewRest(nowMs: number): void {
-    if (this.#rest === 'resting') return this.#wake();
+  #suspendHeartbeatsIfIdle(nowMs: number): void {
+    if (this.#heartbeatSuspension === 'resting') return this.#resumeHeartbeats();
     const isAnswered = this.#lease.startMs >= Math.floor(this.#heartbeatMs);
-    if (this.#rest !== 'announced' || !isAnswered || !this.#isIdle(nowMs)) return;
-    this.#rest = 'resting';
+    if (this.#heartbeatSuspension !== 'announced' || !isAnswered || !this.#isIdle(nowMs)) return;
+    this.#heartbeatSuspension = 'resting';
     this.#ticker?.cancel();
     const { clock, timers } = this.#deps;
-    this.#ticker = timers.after(onWholeSecond(clock, REST_MS), () => this.#wake());
+    this.#ticker = timers.after(alignDelayToSecond(clock, REST_MS), () => this.#resumeHeartbeats());
   }
 
   #connect(): void {
@@ -361,7 +384,7 @@ export class LeaderLink implements JobOrigin {
 
   #onResponse(response: ReceivedWorkResponse): void {
     const tickMs = this.#tickMs;
-    this.#isAnswered = true;
+    this.#hasResponse = true;
     this.#isStopped ||= response.stopped;
     this.#lockMs = response.lockMs;
     this.#lease.graceMs = response.graceMs;
@@ -371,8 +394,8 @@ export class LeaderLink implements JobOrigin {
     // must leave before the lease is renewed.
     if (response.leaders?.length) this.#events.onLeaders(response.leaders);
     this.#lease.renew(response.clockMs);
-    this.#takesClaims = response.takesClaims === true;
-    this.#pending.retryForMs = this.#takesClaims ? this.leaseMs : 0;
+    this.#supportsClaims = response.takesClaims === true;
+    this.#pending.retryForMs = this.#supportsClaims ? this.leaseMs : 0;
     const nowMs = this.#deps.clock.monotonicMs();
     if (response.cancelled?.length) this.#onEndedCancelled(response.cancelled, response.lost);
     for (const outcome of response.outcomes) this.#pending.answered(outcome, nowMs);
@@ -394,8 +417,8 @@ export class LeaderLink implements JobOrigin {
       const fields = { group: this.#open.group, why: response.warning };
       this.#deps.logger.warn('a partition of the queue delivers no jobs, still trying', fields);
     }
-    this.#mayRest = response.allowsRest === true && !response.problems?.length;
-    this.#reviewRest(nowMs);
+    this.#maySuspendHeartbeats = response.allowsRest === true && !response.problems?.length;
+    this.#suspendHeartbeatsIfIdle(nowMs);
     this.#events.onHeard();
   }
 
@@ -412,7 +435,7 @@ export class LeaderLink implements JobOrigin {
     for (const job of this.#held) {
       if (job.isCancelled || !isCancelled(job)) continue;
       job.isCancelled = true;
-      job.onLost?.({ code: 'INVALID_RECORD_STATE', message: JOB_CANCELLED });
+      job.onLost?.({ code: 'INVALID_RECORD_STATE', message: JOB_CANCELLED_MESSAGE });
     }
   }
 
@@ -425,7 +448,7 @@ export class LeaderLink implements JobOrigin {
     source.credit -= records.length;
     source.isDrained = false;
     source.askedMs = nowMs;
-    this.#usedMs = nowMs;
+    this.#lastActiveMs = nowMs;
     const lockEndMs = jobs.lockEndMs - this.#marginMs;
     const waitMs = Math.min(START_WITHIN_MS, (lockEndMs - nowMs) / 4);
     const startByMs = Math.min(nowMs + waitMs, sentMs + this.leaseMs);
@@ -449,27 +472,27 @@ export class LeaderLink implements JobOrigin {
       };
       this.#held.add(job);
       if (this.#state === 'active') this.#events.onJob(job);
-      else this.acknowledge(job, GIVE_BACK);
+      else this.acknowledge(job, GIVE_BACK_ACTION);
     }
   }
 
   #onEnd(error: RpcError): void {
     const why = `the stream to the leader at ${this.address} has ended (${error.message})`;
-    const wasAnswered = this.#isAnswered;
+    const wasAnswered = this.#hasResponse;
     this.#stream = undefined;
-    this.#isAnswered = false;
+    this.#hasResponse = false;
     this.#isStopped = false;
     this.#failSent(why);
-    this.#broken(error);
+    this.#onStreamBroken(error);
     const isRefused = error.code !== undefined && !ERRORS[error.code].retriable;
     const isNeeded = wasAnswered || this.#hasJobs;
     if (this.#state !== 'retired' || isRefused || !isNeeded) this.abort(why);
     // Unless `abort` was just called, the periodic timer (`#tick`) will reconnect to the leader.
   }
 
-  #broken(error: RpcError): void {
+  #onStreamBroken(error: RpcError): void {
     if (this.#state !== 'active') return;
-    this.retire();
+    this.stopTakingJobs();
     this.#events.onBroken(error);
   }
 
@@ -504,13 +527,13 @@ export class LeaderLink implements JobOrigin {
 
   #tick(dueMs: number): void {
     const nowMs = this.#deps.clock.monotonicMs();
-    if (nowMs - dueMs >= LATE_MS) this.#lease.blocked(nowMs, this.#hasJobs);
+    if (nowMs - dueMs >= LATE_MS) this.#lease.noteEventLoopBlocked(nowMs, this.#hasJobs);
     // The lease ran out during a rest, through no fault of the leader. That excuses it only while no job is at stake.
     const isExcused = !this.#hasJobs && nowMs - this.#wokeMs < this.leaseMs;
     if (this.#lease.tick(nowMs) && !isExcused) {
       const silentMs = nowMs - this.#lease.startMs;
       const why = `the leader at ${this.address} has not answered for ${Math.round(silentMs)} ms`;
-      this.#broken(new RpcError('UNAVAILABLE', why));
+      this.#onStreamBroken(new RpcError('UNAVAILABLE', why));
       const waits = this.#hasJobs && silentMs < FAILOVER_MAX_MS && this.#events.awaitsFailover();
       if (!waits) return this.abort(why);
     }
@@ -518,7 +541,8 @@ export class LeaderLink implements JobOrigin {
     this.#scheduleTick(nowMs - dueMs >= this.#tickMs);
     const heartbeatPart = this.#held.size > 0 ? BUSY_HEARTBEAT_PART : HEARTBEAT_PART;
     if (this.#stream === undefined) this.#connect();
-    else if (nowMs - this.#heartbeatMs >= this.#lease.graceMs * heartbeatPart) this.#beat(nowMs);
+    else if (nowMs - this.#heartbeatMs >= this.#lease.graceMs * heartbeatPart)
+      this.#prepareHeartbeat(nowMs);
     for (const source of this.sources) {
       if (source.credit > 0 && nowMs - source.askedMs >= SLOW_ANSWER_MS) source.isDrained = true;
     }
@@ -534,17 +558,17 @@ export class LeaderLink implements JobOrigin {
       if (nowMs >= job.handOverMs) this.lose(job, NEW_LEADER);
     } else if (job.renewal === 'automatic' && job.lockEndMs - nowMs < (this.#lockMs * 2) / 3) {
       job.renewal = 'sent';
-      this.acknowledge(job, RENEW, () => {
+      this.acknowledge(job, RENEW_ACTION, () => {
         if (job.renewal === 'sent') job.renewal = 'automatic';
       });
     }
   }
 
-  #renewed(
+  #onLockRenewed(
     job: HeldJob,
     sentMs: number,
     leaderEpoch: number,
-    failure: JobFailure | undefined,
+    failure: AcknowledgementFailure | undefined,
   ): void {
     // If the job has gone to a new leader meanwhile, its claim has restarted the lock later than `sentMs`.
     if (failure === undefined && job.leaderEpoch === leaderEpoch && job.origin === this)
@@ -558,7 +582,7 @@ export class LeaderLink implements JobOrigin {
 
   lose(job: HeldJob, why: string): void {
     if (!this.#held.delete(job)) return;
-    const failure = lostLock(why);
+    const failure = lostLockFailure(why);
     job.ended = failure.message;
     job.onLost?.(failure);
     this.#events.onChanged();
@@ -573,11 +597,11 @@ function isAmong(jobs: readonly CancelledJob[]): (job: HeldJob) => boolean {
 const isNotLeader = ({ error }: JobOutcome): boolean =>
   error === ERRORS.NOT_LEADER_OR_FOLLOWER.number;
 
-const CANNOT_POSTPONE: JobFailure = {
+const CANNOT_POSTPONE: AcknowledgementFailure = {
   code: 'UNSUPPORTED_VERSION',
   message: 'postponing a job needs metadata.version 20: upgrade all nodes first',
 };
 
 const NEW_LEADER = 'the leader of its partition has changed';
 
-const EXPIRED_UNSENT = lostLock('it expired before the acknowledgement reached the leader');
+const EXPIRED_UNSENT = lostLockFailure('it expired before the acknowledgement reached the leader');

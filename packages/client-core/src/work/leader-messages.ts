@@ -26,12 +26,12 @@ export type JobAction =
   | Action<'giveBack', object>;
 
 /** The action of an acknowledgement as received. `case` is undefined if the client has sent none. */
-export type GivenAction = JobAction | { readonly case: undefined };
+export type ReceivedJobAction = JobAction | { readonly case: undefined };
 
 /** Acknowledges the jobs from `firstOffset` to `lastOffset`: all of them, or none. */
 export interface RangeAcknowledgement {
   readonly id: number;
-  readonly action: GivenAction;
+  readonly action: ReceivedJobAction;
   readonly topicId: string;
   readonly partition: number;
   readonly firstOffset: number;
@@ -72,7 +72,7 @@ export interface ClaimedJob {
   readonly attempt: number;
 }
 
-export interface ClaimAnswer extends JobOutcome {
+export interface ClaimResult extends JobOutcome {
   /** The jobs that the worker must stop. Each id is an index into the claim's jobs. */
   readonly refused: readonly JobOutcome[];
 }
@@ -134,7 +134,7 @@ export interface LeaderWorkResponse {
   readonly warning: string;
   readonly takesClaims: boolean;
   readonly isUnordered: boolean;
-  readonly claims: readonly ClaimAnswer[];
+  readonly claims: readonly ClaimResult[];
   readonly cancelled: readonly CancelledJob[];
   readonly problems: readonly ReaderProblem[];
   readonly leaders: readonly TopicLeaders[];

@@ -1,15 +1,15 @@
 /** The acknowledgements for one leader, until it has answered them. Equal ones for neighbouring offsets become a range. */
 import { errorCodeOf } from '@relevo/base/errors';
-import type { HeldJob, JobFailure, OnOutcome } from './held-job.ts';
+import type { HeldJob, AcknowledgementFailure, AcknowledgementCallback } from './held-job.ts';
 import type { JobAction, JobOutcome, RangeAcknowledgement } from './leader-messages.ts';
 
 /** The most offset ranges acknowledged in one message. Each may carry a 16 KiB job result: 8 MiB in all. */
 const RANGES_MAX = 500;
 
-export interface Entry {
+export interface PendingAcknowledgement {
   readonly job: HeldJob;
   readonly action: JobAction;
-  done: OnOutcome | undefined;
+  done: AcknowledgementCallback | undefined;
   /** Set if the acknowledgement was sent before, and may have taken effect: why that was not confirmed. */
   whyInDoubt?: string;
   /** Set after the first failure that a change of leader can cause: the monotonic time when retries end. */
@@ -17,7 +17,10 @@ export interface Entry {
 }
 
 /** Reports the outcome of an acknowledgement, unless that was done before. */
-export function settle(entry: Entry, failure: JobFailure | undefined): void {
+export function settleAcknowledgement(
+  entry: PendingAcknowledgement,
+  failure: AcknowledgementFailure | undefined,
+): void {
   const { done, whyInDoubt, action } = entry;
   entry.done = undefined;
   // A repeated accept or reject may be refused only because its first copy has finished the job.
@@ -33,7 +36,7 @@ export function settle(entry: Entry, failure: JobFailure | undefined): void {
 const isRepeatable = ([{ action }]: Range): boolean =>
   action.case === 'accept' || action.case === 'reject' || action.case === 'renew';
 
-type Range = [Entry, ...Entry[]];
+type Range = [PendingAcknowledgement, ...PendingAcknowledgement[]];
 
 export class PendingAcknowledgements {
   /** How long to retry after a failure that a change of leader can cause. 0: the cluster takes no claims. */
@@ -61,7 +64,7 @@ export class PendingAcknowledgements {
     return [...this.#sent.values()].flat().map(({ job }) => job);
   }
 
-  add(entry: Entry): void {
+  add(entry: PendingAcknowledgement): void {
     this.#size++;
     const last = this.#unsent.at(-1);
     if (last !== undefined && continues(last, entry)) last.push(entry);
@@ -69,7 +72,7 @@ export class PendingAcknowledgements {
   }
 
   /** Returns the acknowledgements for the next message to the leader, and marks them as sent. */
-  take(): RangeAcknowledgement[] {
+  takeUnsent(): RangeAcknowledgement[] {
     return this.#unsent.splice(0, RANGES_MAX).map((range) => {
       const [{ job, action }] = range;
       const { partition, offset: firstOffset } = job.record;
@@ -83,7 +86,8 @@ export class PendingAcknowledgements {
   answered({ id, error, message }: JobOutcome, nowMs: number): void {
     const range = this.#sent.get(id);
     if (range === undefined) {
-      if (error === 0) for (const entry of this.#withdrawn.get(id) ?? []) settle(entry, undefined);
+      if (error === 0)
+        for (const entry of this.#withdrawn.get(id) ?? []) settleAcknowledgement(entry, undefined);
       this.#withdrawn.delete(id);
       return;
     }
@@ -98,8 +102,8 @@ export class PendingAcknowledgements {
   }
 
   /** Removes and returns the acknowledgements that must go to the new leader of their jobs. */
-  withdraw(hasMoved: (job: HeldJob) => boolean): Entry[] {
-    const entries: Entry[] = [];
+  takeForHandover(hasMoved: (job: HeldJob) => boolean): PendingAcknowledgement[] {
+    const entries: PendingAcknowledgement[] = [];
     for (const [id, range] of this.#sent) {
       if (!hasMoved(range[0].job)) continue;
       if (!isRepeatable(range)) {
@@ -127,7 +131,7 @@ export class PendingAcknowledgements {
   }
 
   /** Fails unsent acknowledgements whose job lock has expired. The leader could apply them to a redelivery. */
-  failExpired(nowMs: number, failure: JobFailure): void {
+  failExpired(nowMs: number, failure: AcknowledgementFailure): void {
     const isExpired = ([{ job }]: Range): boolean => nowMs >= job.lockEndMs;
     const expired = this.#unsent.filter(isExpired);
     if (expired.length > 0) this.#unsent = this.#unsent.filter((range) => !isExpired(range));
@@ -143,14 +147,14 @@ export class PendingAcknowledgements {
       this.#retryOrFail(range, { code: 'REQUEST_TIMED_OUT', message: why }, nowMs);
   }
 
-  failUnsent(failure: JobFailure): void {
+  failUnsent(failure: AcknowledgementFailure): void {
     this.retryThrottled();
     const ranges = this.#unsent;
     this.#unsent = [];
     for (const range of ranges) this.#settle(range, failure);
   }
 
-  #retryOrFail(range: Range, failure: JobFailure, nowMs: number): void {
+  #retryOrFail(range: Range, failure: AcknowledgementFailure, nowMs: number): void {
     const { code } = failure;
     const isUnknown = code === 'REQUEST_TIMED_OUT';
     const mayWork = isUnknown
@@ -162,9 +166,9 @@ export class PendingAcknowledgements {
     this.#throttled.push(range);
   }
 
-  #settle(range: Range, failure: JobFailure | undefined): void {
+  #settle(range: Range, failure: AcknowledgementFailure | undefined): void {
     this.#size -= range.length;
-    for (const entry of range) settle(entry, failure);
+    for (const entry of range) settleAcknowledgement(entry, failure);
   }
 }
 
@@ -172,7 +176,7 @@ export class PendingAcknowledgements {
  * Whether an acknowledgement can be appended to `range`: it is for the next offset, with the same
  * action. `===` is enough to compare actions, because those without a payload are shared constants.
  */
-function continues(range: Range, { job, action }: Entry): boolean {
+function continues(range: Range, { job, action }: PendingAcknowledgement): boolean {
   const [first] = range;
   return (
     action === first.action &&

@@ -12,7 +12,7 @@
  * a commit with the ";" replace marks. They drop a ";" at the end, which gives the format of 0.1 again.
  */
 import { ApiError } from '@relevo/base/errors';
-import { firstTimeline, idsOf } from '@relevo/domain/timeline';
+import { firstTimeline, timelineIdsOf } from '@relevo/domain/timeline';
 import type { Timeline } from '@relevo/domain/timeline';
 import { errorIdOf } from './dead-letter.ts';
 import type { DeadLetter } from './dead-letter.ts';
@@ -38,7 +38,7 @@ export class RedrivePosition {
   readonly #topicId: string;
   #offset = 0;
   /** The offset ranges of dead letters that were resent or discarded. They are sorted, and never adjacent. */
-  #runs: { from: number; end: number }[] = [];
+  #settledRanges: { from: number; end: number }[] = [];
   #filters = new Map<ErrorFilter, number>();
   #hasStoredMarks = false;
 
@@ -57,7 +57,8 @@ export class RedrivePosition {
     // (branches of the topic's history). So store the topic id if it works for both, else the
     // current timeline's id.
     this.#topicId = timeline.ancestors.some(({ id }) => id === topicId) ? topicId : timeline.id;
-    const storedId = metadata && idsOf({ topicId, timeline }).find((id) => metadata.startsWith(id));
+    const storedId =
+      metadata && timelineIdsOf({ topicId, timeline }).find((id) => metadata.startsWith(id));
     if (storedId === undefined) return;
     this.#offset = offset;
     const marks = metadata.slice(storedId.length + MARKS_SEPARATOR.length);
@@ -66,7 +67,7 @@ export class RedrivePosition {
     for (let at = 0, end = 0; at < runs.length; at += 2) {
       const from = end + (runs[at] ?? 0);
       end = from + (runs[at + 1] ?? 0);
-      this.#runs.push({ from, end });
+      this.#settledRanges.push({ from, end });
     }
     this.#filters = new Map(filters);
     this.#hasStoredMarks = true;
@@ -77,7 +78,7 @@ export class RedrivePosition {
   }
 
   get hasMarks(): boolean {
-    return this.#runs.length + this.#filters.size > 0;
+    return this.#settledRanges.length + this.#filters.size > 0;
   }
 
   isSettled(offset: number, letter: DeadLetter): boolean {
@@ -90,7 +91,8 @@ export class RedrivePosition {
   /** Whether this offset is recorded as resent or discarded. Entries that match by error text or id are not checked. */
   coversOffset(offset: number): boolean {
     return (
-      offset < this.#offset || this.#runs.some(({ from, end }) => from <= offset && offset < end)
+      offset < this.#offset ||
+      this.#settledRanges.some(({ from, end }) => from <= offset && offset < end)
     );
   }
 
@@ -101,7 +103,7 @@ export class RedrivePosition {
 
   settleBefore(offset: number): void {
     this.#offset = Math.max(this.#offset, offset);
-    this.#runs = this.#runs.filter(({ end }) => end > this.#offset);
+    this.#settledRanges = this.#settledRanges.filter(({ end }) => end > this.#offset);
     this.#filters = new Map([...this.#filters].filter(([, end]) => end > this.#offset));
   }
 
@@ -110,19 +112,19 @@ export class RedrivePosition {
   }
 
   settleOffsets(offsets: readonly number[]): void {
-    const all = [...this.#runs, ...offsets.map((from) => ({ from, end: from + 1 }))];
-    this.#runs = [];
+    const all = [...this.#settledRanges, ...offsets.map((from) => ({ from, end: from + 1 }))];
+    this.#settledRanges = [];
     for (const run of all.sort((a, b) => a.from - b.from)) {
-      const last = this.#runs.at(-1);
+      const last = this.#settledRanges.at(-1);
       if (last !== undefined && run.from <= last.end) last.end = Math.max(last.end, run.end);
-      else this.#runs.push(run);
+      else this.#settledRanges.push(run);
     }
   }
 
   toCommit(): StoredPosition {
     this.#hasStoredMarks ||= this.hasMarks;
-    const runs = this.#runs.flatMap(({ from, end }, at) => [
-      from - (this.#runs[at - 1]?.end ?? 0),
+    const runs = this.#settledRanges.flatMap(({ from, end }, at) => [
+      from - (this.#settledRanges[at - 1]?.end ?? 0),
       end - from,
     ]);
     const marks = this.hasMarks ? JSON.stringify([runs, [...this.#filters]]) : '';

@@ -8,16 +8,16 @@ import type { Random, RpcError, TimerHandle } from '@relevo/base/ports';
 import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import type { ReaderProblem } from '@relevo/domain/reader-report';
 import { planCredit } from './credit-plan.ts';
-import type { Demand, Source } from './credit-plan.ts';
-import { HandOvers } from './hand-overs.ts';
+import type { JobDemand, CreditSource } from './credit-plan.ts';
+import { JobHandovers } from './hand-overs.ts';
 import type { PartitionLeader } from './hand-overs.ts';
-import { GIVE_BACK, WORKER_JOBS_MAX } from './held-job.ts';
+import { GIVE_BACK_ACTION, WORKER_JOBS_MAX } from './held-job.ts';
 import type { HeldJob } from './held-job.ts';
 import { LeaderLink } from './leader-link.ts';
-import type { LinkDeps } from './leader-link.ts';
+import type { LeaderLinkDeps } from './leader-link.ts';
 import type { TopicLeaders } from './leader-messages.ts';
 
-export interface SessionOptions {
+export interface WorkSessionOptions {
   readonly group: string;
   readonly memberId: string;
   readonly topics: readonly string[];
@@ -28,7 +28,7 @@ export interface SessionOptions {
 
 export type { PartitionLeader };
 
-export interface SessionDeps extends LinkDeps {
+export interface WorkSessionDeps extends LeaderLinkDeps {
   readonly random: Random;
   /** Returns a topic's leaders by partition, or none for an unknown topic. Call `leadersChanged` after a change. */
   readonly leadersOf: (topic: string) => readonly PartitionLeader[];
@@ -36,9 +36,9 @@ export interface SessionDeps extends LinkDeps {
   readonly clusterSilentMs: () => number;
 }
 
-export interface SessionOwner {
+export interface WorkSessionOwner {
   /** Returns how many jobs the worker wants now. Call `demandChanged` after a change. */
-  demand(): Demand;
+  demand(): JobDemand;
   /** Called after each message from a leader, which may have delivered new jobs. */
   onHeard(): void;
   /** A leader cannot be reached. The session keeps trying. */
@@ -49,25 +49,25 @@ export interface SessionOwner {
   onFailed(error: RpcError): void;
 }
 
-const NO_DEMAND: Demand = { free: 0, prefetch: 0 };
+const NO_DEMAND: JobDemand = { free: 0, prefetch: 0 };
 
 export class WorkSession {
   /** Set while a partition has no reachable leader. `sinceMs` is monotonic, and `why` names the partition. */
   stall: { readonly sinceMs: number; readonly why: string } | undefined;
   /** How many attempts a job gets, as a leader has last said. It can change while a job runs. */
   attemptsMax: number = Infinity;
-  readonly #options: SessionOptions;
-  readonly #deps: SessionDeps;
-  readonly #owner: SessionOwner;
+  readonly #options: WorkSessionOptions;
+  readonly #deps: WorkSessionDeps;
+  readonly #owner: WorkSessionOwner;
   readonly #links = new Set<LeaderLink>();
   /** The links that take jobs, by address. */
   readonly #active = new Map<string, LeaderLink>();
   /** The consecutive stream failures of each leader address. `timer` is the backoff before reconnecting. */
   readonly #failures = new Map<string, { count: number; timer: TimerHandle | undefined }>();
-  readonly #handOvers: HandOvers;
+  readonly #handOvers: JobHandovers;
   /** What each link's last message has said about jobs that hold up partitions. */
   readonly #problems = new WeakMap<LeaderLink, readonly ReaderProblem[] | undefined>();
-  #sources: readonly Source[] = [];
+  #sources: readonly CreditSource[] = [];
   /** The jobs that have arrived but are not started, sorted by priority and then by arrival. */
   #buffer: HeldJob[] = [];
   /** False if jobs have only one attempt: if the worker were killed, prefetched jobs would fail without starting. */
@@ -82,11 +82,11 @@ export class WorkSession {
   #onLeft: (() => void) | undefined;
 
   /** Call `leadersChanged` to start. */
-  constructor(options: SessionOptions, deps: SessionDeps, owner: SessionOwner) {
+  constructor(options: WorkSessionOptions, deps: WorkSessionDeps, owner: WorkSessionOwner) {
     this.#options = options;
     this.#deps = deps;
     this.#owner = owner;
-    this.#handOvers = new HandOvers(options.topics, {
+    this.#handOvers = new JobHandovers(options.topics, {
       ...deps,
       links: this.#links,
       linkTo: (address) => this.#linkTo(address),
@@ -107,7 +107,7 @@ export class WorkSession {
     for (;;) {
       const job = this.#buffer.shift();
       if (job === undefined || canStart(job, nowMs)) return job;
-      job.origin.acknowledge(job, GIVE_BACK);
+      job.origin.acknowledge(job, GIVE_BACK_ACTION);
     }
   }
 
@@ -192,7 +192,7 @@ export class WorkSession {
     // Surplus prefetched jobs go back to the queue. Allow twice the prefetch target, because the
     // target fluctuates, and each small drop would otherwise return jobs.
     const keptMax = demand.free + 2 * demand.prefetch;
-    this.#keepOnly((job, index) => index < keptMax && canStart(job, nowMs));
+    this.#giveBackUnless((job, index) => index < keptMax && canStart(job, nowMs));
     planCredit(this.#sources, demand, this.#buffer.length, nowMs);
     this.#isFlushDue = false;
     const isIdle = demand.free > 0 || demand.prefetch === 0;
@@ -206,18 +206,18 @@ export class WorkSession {
   }
 
   /** Gives back to their leaders the buffered jobs for which `isKept` is false. */
-  #keepOnly(isKept: (job: HeldJob, index: number) => boolean): void {
+  #giveBackUnless(isKept: (job: HeldJob, index: number) => boolean): void {
     this.#buffer = this.#buffer.filter((job, index) => {
       if (isKept(job, index)) return true;
-      job.origin.acknowledge(job, GIVE_BACK);
+      job.origin.acknowledge(job, GIVE_BACK_ACTION);
       return false;
     });
   }
 
   #retire(link: LeaderLink): void {
     this.#active.delete(link.address);
-    link.retire();
-    this.#keepOnly(({ origin }) => origin !== link);
+    link.stopTakingJobs();
+    this.#giveBackUnless(({ origin }) => origin !== link);
   }
 
   #linkTo(address: string): LeaderLink | undefined {
@@ -242,7 +242,8 @@ export class WorkSession {
       },
       onLeaders: (leaders) => this.#owner.onLeaders?.(leaders),
       onJob: (job) => {
-        if (this.#handOvers.isLate(job)) return link.acknowledge(job, GIVE_BACK);
+        if (this.#handOvers.isFromReplacedLeader(job))
+          return link.acknowledge(job, GIVE_BACK_ACTION);
         const before = this.#buffer.findLastIndex(({ rank }) => rank <= job.rank);
         this.#buffer.splice(before + 1, 0, job);
       },

@@ -61,7 +61,7 @@ export class WorkerLease {
   }
 
   /** Notes that the event loop was blocked until now. Without jobs nothing is at stake, so the leader gets its time anew. */
-  blocked(nowMs: number, hasJobs: boolean): void {
+  noteEventLoopBlocked(nowMs: number, hasJobs: boolean): void {
     this.#blockedMs = nowMs;
     if (!hasJobs) this.#heartbeat = undefined;
   }

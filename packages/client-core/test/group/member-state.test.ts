@@ -1,6 +1,6 @@
 /** Conversations of one member with its coordinator. The rules are those of KIP-848. */
 import { MemberState } from '@relevo/client-core/group/member-state';
-import type { HeartbeatAnswer, MemberFacts } from '@relevo/client-core/group/member-state';
+import type { HeartbeatResult, MemberFacts } from '@relevo/client-core/group/member-state';
 import { describe, expect, test } from 'vitest';
 
 const FACTS: MemberFacts = {
@@ -14,7 +14,7 @@ const FACTS: MemberFacts = {
 };
 
 /** Without partitions: the assignment has not changed. */
-function answer(memberEpoch: number, ...partitions: number[][]): HeartbeatAnswer {
+function answer(memberEpoch: number, ...partitions: number[][]): HeartbeatResult {
   const topics = partitions.map((each) => ({ topicId: 't', topic: 'orders', partitions: each }));
   const assignment = partitions.length === 0 ? undefined : { topics };
   return {
@@ -30,7 +30,7 @@ const steps = (state: MemberState): string[] => {
   const found: string[] = [];
   for (let step = state.nextStep(); step !== undefined; step = state.nextStep()) {
     found.push(`${step.kind} ${step.partitions.map(({ partition }) => partition).join()}`);
-    state.did(step);
+    state.completeStep(step);
   }
   return found;
 };
@@ -46,7 +46,7 @@ describe('a member', () => {
       subscription: FACTS.subscription,
       owned: { topics: [] },
     });
-    state.answered(answer(1, [0, 1]), 0);
+    state.applyResponse(answer(1, [0, 1]), 0);
     expect(steps(state)).toEqual(['take 0,1']);
     expect(state.heartbeat(false)).toEqual({
       group: 'billing',
@@ -61,36 +61,36 @@ describe('a member', () => {
 
   test('gives up partitions before it takes others', () => {
     const state = new MemberState(FACTS);
-    state.answered(answer(1, [0, 1]), 0);
+    state.applyResponse(answer(1, [0, 1]), 0);
     steps(state);
-    state.answered(answer(1, [1, 2]), 0);
+    state.applyResponse(answer(1, [1, 2]), 0);
     expect(steps(state)).toEqual(['give up 0', 'take 2']);
-    state.answered(answer(2), 0);
+    state.applyResponse(answer(2), 0);
     expect(steps(state)).toEqual([]);
   });
 
   test('reports what it may begin to read, also if it never does', () => {
     const state = new MemberState(FACTS);
-    state.answered(answer(1, [0]), 0);
+    state.applyResponse(answer(1, [0]), 0);
     steps(state);
     state.heartbeat(false);
-    expect(state.hasNews).toBe(false);
+    expect(state.hasUnreportedChanges).toBe(false);
     // It is still busy when it gets partition 1, and when that is taken away again.
-    state.answered(answer(2, [0, 1]), 0);
-    expect(state.hasNews).toBe(true);
+    state.applyResponse(answer(2, [0, 1]), 0);
+    expect(state.hasUnreportedChanges).toBe(true);
     expect(state.heartbeat(false).owned?.topics[0]?.partitions).toEqual([0, 1]);
-    state.answered(answer(2, [0]), 0);
+    state.applyResponse(answer(2, [0]), 0);
     expect(steps(state)).toEqual([]);
-    expect(state.hasNews).toBe(true);
+    expect(state.hasUnreportedChanges).toBe(true);
     expect(state.heartbeat(false).owned?.topics[0]?.partitions).toEqual([0]);
   });
 
   test('that has lost everything joins again without partitions', () => {
     const state = new MemberState(FACTS);
-    state.answered(answer(7, [0]), 0);
+    state.applyResponse(answer(7, [0]), 0);
     steps(state);
     state.lose();
-    expect([state.nextStep(), state.lease.at(0)]).toEqual([undefined, 'over']);
+    expect([state.nextStep(), state.lease.stateAt(0)]).toEqual([undefined, 'over']);
     expect(state.heartbeat(false)).toMatchObject({ memberEpoch: 0, owned: { topics: [] } });
   });
 

@@ -5,15 +5,15 @@ import { RelevoError } from '@relevo/client-connection/errors';
 import {
   checkFunction,
   checkMethods,
-  checkNames,
-  flag,
-  invalid,
-  list,
-  oneOf,
-  text,
-  wholeWithin,
+  checkOptionNames,
+  checkedBoolean,
+  invalidArgument,
+  checkedArray,
+  checkedChoice,
+  checkedString,
+  checkedInteger,
 } from '@relevo/client-connection/options';
-import type { NamesOf } from '@relevo/client-connection/options';
+import type { OptionNames } from '@relevo/client-connection/options';
 import type { TopicPartition, Truncation } from '@relevo/client-connection/topic-partition';
 import { checkedIsolation } from '../isolation.ts';
 import type { Isolation } from '../isolation.ts';
@@ -165,7 +165,7 @@ export interface ConsumerSettings {
 const KIB = 1024;
 const MIB = 1024 * KIB;
 
-export const READING_NAMES: NamesOf<ReadingOptions<never, never>> = {
+export const READING_OPTION_NAMES: OptionNames<ReadingOptions<never, never>> = {
   from: true,
   isolation: true,
   rack: true,
@@ -184,12 +184,12 @@ export const READING_NAMES: NamesOf<ReadingOptions<never, never>> = {
   onInvalidRecord: true,
   signal: true,
 };
-const NAMES: NamesOf<Omit<ConsumerOptions<never, never>, 'group'>> = {
+const NAMES: OptionNames<Omit<ConsumerOptions<never, never>, 'group'>> = {
   topics: true,
   partitions: true,
-  ...READING_NAMES,
+  ...READING_OPTION_NAMES,
 };
-const START_NAMES: NamesOf<PartitionStart> = {
+const START_NAMES: OptionNames<PartitionStart> = {
   topic: true,
   partition: true,
   from: true,
@@ -201,7 +201,7 @@ const PARTITION_MAX = 2 ** 31 - 1;
 export function consumerSettings<Key, Value>(
   options: ConsumerOptions<Key, Value>,
 ): ConsumerSettings {
-  checkNames('consumer', options, NAMES);
+  checkOptionNames('consumer', options, NAMES);
   checkWhat(options);
   const { topics = [], partitions = [] } = options;
   const reads = (wanted: string): boolean =>
@@ -221,16 +221,16 @@ export function readingSettings<Key, Value>(
   const { bufferBytes = 16 * MIB, fetchBytes = MIB, maxWaitMs = 500 } = options;
   const { onOutOfRange = 'error', onTruncation = 'error', checkCrc = true } = options;
   return {
-    from: checkedStart(options.from ?? 'latest'),
+    from: checkedStartPosition(options.from ?? 'latest'),
     isolation: checkedIsolation(options.isolation ?? 'read_committed'),
-    rack: options.rack === undefined ? '' : text('rack', options.rack),
-    bufferBytes: wholeWithin('bufferBytes', bufferBytes, 64 * KIB, 1024 * MIB),
-    fetchBytes: wholeWithin('fetchBytes', fetchBytes, KIB, 256 * MIB),
+    rack: options.rack === undefined ? '' : checkedString('rack', options.rack),
+    bufferBytes: checkedInteger('bufferBytes', bufferBytes, 64 * KIB, 1024 * MIB),
+    fetchBytes: checkedInteger('fetchBytes', fetchBytes, KIB, 256 * MIB),
     backlogFetchBytes: options.fetchBytes === undefined ? 4 * MIB : 0,
-    maxWaitMs: wholeWithin('maxWaitMs', maxWaitMs, 0, 60_000),
-    onOutOfRange: oneOf('onOutOfRange', onOutOfRange, ['error', 'earliest', 'latest']),
-    onTruncation: oneOf('onTruncation', onTruncation, ['error', 'seek']),
-    checkCrc: flag('checkCrc', checkCrc),
+    maxWaitMs: checkedInteger('maxWaitMs', maxWaitMs, 0, 60_000),
+    onOutOfRange: checkedChoice('onOutOfRange', onOutOfRange, ['error', 'earliest', 'latest']),
+    onTruncation: checkedChoice('onTruncation', onTruncation, ['error', 'seek']),
+    checkCrc: checkedBoolean('checkCrc', checkCrc),
     onInvalidRecord: checkedPolicy(options.onInvalidRecord ?? 'error', reads),
   };
 }
@@ -241,9 +241,9 @@ function checkedPolicy(
 ): InvalidRecordPolicy {
   if (policy === 'error' || typeof policy === 'function') return policy;
   if (typeof policy !== 'object' || policy === null) {
-    throw invalid('onInvalidRecord', '"error", a function or { deadLetterTopic }', policy);
+    throw invalidArgument('onInvalidRecord', '"error", a function or { deadLetterTopic }', policy);
   }
-  checkNames('dead-letter policy', policy, { deadLetterTopic: true });
+  checkOptionNames('dead-letter policy', policy, { deadLetterTopic: true });
   checkDeadLetterTopic(policy.deadLetterTopic, reads);
   return policy;
 }
@@ -253,7 +253,7 @@ export function checkDeadLetterTopic(
   deadLetterTopic: string,
   reads: (topic: string) => boolean,
 ): string {
-  if (!reads(text('deadLetterTopic', deadLetterTopic))) return deadLetterTopic;
+  if (!reads(checkedString('deadLetterTopic', deadLetterTopic))) return deadLetterTopic;
   const message = `deadLetterTopic must not be "${deadLetterTopic}": the consumer reads it, and would get its own dead letters in an endless loop`;
   throw new RelevoError('INVALID_ARGUMENT', message);
 }
@@ -264,12 +264,12 @@ function checkWhat({ topics, partitions }: WhatIsRead): void {
   if ((topics === undefined) === (partitions === undefined)) {
     throw new RelevoError('INVALID_ARGUMENT', 'a consumer needs either topics or partitions');
   }
-  for (const topic of list('topics', topics ?? [])) text('a topic', topic);
-  for (const start of list('partitions', partitions ?? [])) {
-    checkNames('partition of a consumer', start, START_NAMES);
-    text('the topic of a partition', start.topic);
-    wholeWithin(`a partition of ${start.topic}`, start.partition, 0, PARTITION_MAX);
-    if (start.from !== undefined) checkedStart(start.from);
+  for (const topic of checkedArray('topics', topics ?? [])) checkedString('a topic', topic);
+  for (const start of checkedArray('partitions', partitions ?? [])) {
+    checkOptionNames('partition of a consumer', start, START_NAMES);
+    checkedString('the topic of a partition', start.topic);
+    checkedInteger(`a partition of ${start.topic}`, start.partition, 0, PARTITION_MAX);
+    if (start.from !== undefined) checkedStartPosition(start.from);
     if (start.until !== undefined) checkedOffset(start.until);
   }
   if ((topics ?? partitions ?? []).length === 0) {
@@ -278,17 +278,17 @@ function checkWhat({ topics, partitions }: WhatIsRead): void {
 }
 
 /** Returns `from`, or throws INVALID_ARGUMENT. */
-export function checkedStart(from: StartPosition): StartPosition {
+export function checkedStartPosition(from: StartPosition): StartPosition {
   if (typeof from !== 'object' || from === null)
-    return oneOf<'earliest' | 'latest'>('from', from, ['earliest', 'latest']);
+    return checkedChoice<'earliest' | 'latest'>('from', from, ['earliest', 'latest']);
   if ('offset' in from) {
-    checkNames('start offset', from, { offset: true, leaderEpoch: true });
+    checkOptionNames('start offset', from, { offset: true, leaderEpoch: true });
     checkedOffset(from.offset);
     checkedEpoch(from.leaderEpoch);
     return from;
   }
-  checkNames('start time', from, { timestamp: true });
-  wholeWithin('from.timestamp', from.timestamp, 0, TIMESTAMP_MAX_MS);
+  checkOptionNames('start time', from, { timestamp: true });
+  checkedInteger('from.timestamp', from.timestamp, 0, TIMESTAMP_MAX_MS);
   return from;
 }
 
@@ -315,7 +315,7 @@ export function wireTimestamp(
   return start === 'latest' ? LATEST_TIMESTAMP : start.timestamp;
 }
 
-export function notRead({ topic, partition }: TopicPartition): RelevoError {
+export function partitionNotReadError({ topic, partition }: TopicPartition): RelevoError {
   return new RelevoError(
     'INVALID_ARGUMENT',
     `the consumer does not read ${topic}-${partition}: it is not in its topics or partitions`,

@@ -11,22 +11,22 @@ import type { TopicView, ViewChange } from '@relevo/client-connection/cluster-vi
 import {
   RelevoError,
   abortedError,
-  callError,
+  toRelevoError,
   closedError,
 } from '@relevo/client-connection/errors';
 import { highWaterMarkOf } from '@relevo/client-connection/options';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
-import { onAbort, poll } from '@relevo/client-connection/waiting';
+import { onAbort, pollUntilDone } from '@relevo/client-connection/waiting';
 import type { HandlerState } from '../handlers/handler-state.ts';
 import type { Activity } from '../health/health.ts';
-import { listingOf, lookUpOffsets, queryOf } from '../offset-lookup.ts';
+import { listOffsetsCall, lookUpOffsets, offsetQueryOf } from '../offset-lookup.ts';
 import type { FoundOffset, OffsetQuery } from '../offset-lookup.ts';
 import {
   checkedEpoch,
   checkedOffset,
-  checkedStart,
+  checkedStartPosition,
   consumerSettings,
-  notRead,
+  partitionNotReadError,
 } from './consumer-options.ts';
 import type {
   ConsumedRecord,
@@ -39,7 +39,7 @@ import type {
 import type { PartitionReader } from './partition-reader.ts';
 import { PartitionSet } from './partition-set.ts';
 import type { PartitionSetDeps } from './partition-set.ts';
-import { mayBeEnd } from './start-offsets.ts';
+import { mayResolveToLogEnd } from './start-offsets.ts';
 
 /** The methods that the client calls on its consumers, to report their lag and to close them. */
 export interface OpenConsumer {
@@ -97,9 +97,9 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
   #started = false;
   #allPaused = false;
   /** The record or batch that was returned last, until the application asks for more. */
-  #taken: Taken | undefined;
+  #lastReturned: Taken | undefined;
   /** Remembers `pause` (true) and `resume` (false) calls made before the consumer started, by partition name. */
-  readonly #pausedAhead = new Map<string, boolean>();
+  readonly #pausesBeforeStart = new Map<string, boolean>();
 
   /** Made by `Relevo.consumer`. */
   constructor(options: ConsumerOptions<Key, Value>, deps: ConsumerDeps) {
@@ -117,12 +117,14 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
 
   /** Leaving the loop closes the consumer. A later loop then fails with CLOSED. */
   [Symbol.asyncIterator](): AsyncIterableIterator<ConsumedRecord<Key, Value>> {
-    return this.#iterate(() => (this.#taken = this.#partitions.take((record) => record)));
+    return this.#iterate(() => (this.#lastReturned = this.#partitions.take((record) => record)));
   }
 
   /** Returns the records of one batch at a time. This is faster than record by record. */
   batches(): AsyncIterableIterator<ConsumedRecord<Key, Value>[]> {
-    return this.#iterate(() => (this.#taken = this.#partitions.takeBatch((record) => record)));
+    return this.#iterate(
+      () => (this.#lastReturned = this.#partitions.takeBatch((record) => record)),
+    );
   }
 
   /** A stream of record objects. Destroying it closes the consumer. */
@@ -135,8 +137,8 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
   /** Starts the consumer; the first read does so too. Records produced after this resolves will not be missed. */
   async start(): Promise<void> {
     await this.#assigned();
-    await poll(this.#deps.ports, {}, async () => {
-      const late = this.#partitions.readers.find(({ start }) => mayBeEnd(start));
+    await pollUntilDone(this.#deps.ports, {}, async () => {
+      const late = this.#partitions.readers.find(({ start }) => mayResolveToLogEnd(start));
       if (late !== undefined) this.#partitions.checkNotEnded();
       return late?.name;
     });
@@ -191,12 +193,12 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
   async offsetsForTimestamp(
     timestampMs: number,
   ): Promise<readonly (TopicPartition & { readonly offset: number | undefined })[]> {
-    checkedStart({ timestamp: timestampMs });
+    checkedStartPosition({ timestamp: timestampMs });
     await this.#assigned();
     const found = new Map<OffsetQuery, FoundOffset>();
     const { readers } = this.#partitions;
-    const queries = readers.map((reader) => queryOf(reader, timestampMs));
-    const ask = listingOf(this.#settings.isolation);
+    const queries = readers.map((reader) => offsetQueryOf(reader, timestampMs));
+    const ask = listOffsetsCall(this.#settings.isolation);
     const options = { timeoutMs: OFFSETS_TIMEOUT_MS, ask, signal: this.#abort.signal };
     await lookUpOffsets(this.#deps, queries, options, (query, offset) => found.set(query, offset));
     return readers.map(({ topic, partition }, index) => {
@@ -241,7 +243,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
   }
 
   #handlers(): HandlerState {
-    const records = [this.#taken ?? []].flat();
+    const records = [this.#lastReturned ?? []].flat();
     const [first] = records;
     // The application may have emptied the batch, or reused its array.
     if (first?.topic === undefined) return { running: 0, troubles: [] };
@@ -267,12 +269,12 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
       const { topics, partitions } = this.#options;
       if (topics !== undefined) await this.#subscribe(topics);
       else await this.#assign(partitions ?? []);
-      this.#checkPausedAhead();
+      this.#checkPausesBeforeStart();
       this.#started = true;
       this.#partitions.resolveStarts(this.#partitions.readers);
       this.#partitions.serve();
     } catch (error) {
-      const failure = callError('starting the consumer', error);
+      const failure = toRelevoError('starting the consumer', error);
       // Forget this failed start, so that the application's next read starts the consumer again.
       this.#starting = undefined;
       this.#detach();
@@ -298,7 +300,11 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
           `topic "${topic}" has partitions 0 to ${view.partitionCount - 1}, not ${partition}`,
         );
       }
-      const reader = this.#addReader(view, partition, checkedStart(from ?? this.#settings.from));
+      const reader = this.#addReader(
+        view,
+        partition,
+        checkedStartPosition(from ?? this.#settings.from),
+      );
       if (reader !== undefined) reader.until = until;
     }
   }
@@ -328,8 +334,8 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     );
     if (isKnown || this.#closed) return undefined;
     const reader = this.#partitions.add(view, partition, start);
-    reader.isPaused = this.#pausedAhead.get(reader.name) ?? this.#allPaused;
-    this.#pausedAhead.delete(reader.name);
+    reader.isPaused = this.#pausesBeforeStart.get(reader.name) ?? this.#allPaused;
+    this.#pausesBeforeStart.delete(reader.name);
     return reader;
   }
 
@@ -413,7 +419,7 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
 
   #reader(wanted: TopicPartition): PartitionReader {
     const found = this.#readerOrNone(wanted);
-    if (found === undefined) throw notRead(wanted);
+    if (found === undefined) throw partitionNotReadError(wanted);
     return found;
   }
 
@@ -426,30 +432,30 @@ export class Consumer<Key = DefaultData, Value = DefaultData> implements AsyncIt
     if (found !== undefined) return found;
     const { topics, partitions = [] } = this.#options;
     const mayCome = topics === undefined ? partitions.some(isWanted) : topics.includes(topic);
-    if (this.#started || !mayCome) throw notRead(wanted);
+    if (this.#started || !mayCome) throw partitionNotReadError(wanted);
     return undefined;
   }
 
   #setPaused(partitions: readonly TopicPartition[] | undefined, isPaused: boolean): void {
     if (partitions === undefined) {
       this.#allPaused = isPaused;
-      this.#pausedAhead.clear();
+      this.#pausesBeforeStart.clear();
       this.#partitions.setPaused(this.#partitions.readers, isPaused);
       return;
     }
     const found = partitions.map((each) => this.#readerOrNone(each));
     for (const [index, each] of partitions.entries()) {
       if (found[index] !== undefined) continue;
-      this.#pausedAhead.set(partitionName(each.topic, each.partition), isPaused);
+      this.#pausesBeforeStart.set(partitionName(each.topic, each.partition), isPaused);
     }
     const readers = found.filter((reader) => reader !== undefined);
     this.#partitions.setPaused(readers, isPaused);
   }
 
   /** Throws if `pause` or `resume` was called, before the consumer started, for a partition that does not exist. */
-  #checkPausedAhead(): void {
-    const [name] = this.#pausedAhead.keys();
-    this.#pausedAhead.clear();
+  #checkPausesBeforeStart(): void {
+    const [name] = this.#pausesBeforeStart.keys();
+    this.#pausesBeforeStart.clear();
     if (name === undefined) return;
     const message = `pause or resume was called for ${name}, but this partition does not exist`;
     throw new RelevoError('INVALID_ARGUMENT', message);

@@ -1,7 +1,7 @@
 /** Writes records that cannot be processed to another topic, with headers that say where they come from and why. */
 import type { Buffer } from 'node:buffer';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
-import { RelevoError, callError } from '@relevo/client-connection/errors';
+import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import type { Call } from '../health/pending-calls.ts';
 import { Accumulator } from '../producer/accumulator.ts';
@@ -37,9 +37,9 @@ const SETTINGS = {
 };
 
 /** How health checks name a dead letter that the cluster has not acknowledged. */
-export const DEAD_LETTER: Call = { call: 'the write of a dead letter', cause: 'unavailable' };
+export const DEAD_LETTER_CALL: Call = { call: 'the write of a dead letter', cause: 'unavailable' };
 
-export class DeadLetters {
+export class DeadLetterWriter {
   readonly #deps: AccumulatorDeps;
   #accumulator: Accumulator | undefined;
   readonly #preparer: RecordPreparer<Uint8Array | null, Uint8Array | null>;
@@ -60,7 +60,7 @@ export class DeadLetters {
     } catch (error) {
       const { topic, partition, offset } = letter;
       const what = `${topic}-${partition}: could not write the record at offset ${offset} to the dead-letter topic`;
-      const cause = callError(what, error);
+      const cause = toRelevoError(what, error);
       throw new RelevoError(cause.code, `${what}: ${cause.message}`, { cause });
     }
   }
@@ -73,14 +73,14 @@ export class DeadLetters {
 }
 
 /** Warns at startup if the dead-letter topic is missing. That is no error, because it may still be created. */
-export function lookForDeadLetterTopic(
+export function warnIfNoDeadLetterTopic(
   deadLetterTopic: string,
   { metadata, ports }: AccumulatorDeps,
 ): void {
   metadata
     .waitForTopic(deadLetterTopic, { timeoutMs: LOOKUP_TIMEOUT_MS })
     .catch((error: unknown) => {
-      const { code, message: why } = callError('looking for it', error);
+      const { code, message: why } = toRelevoError('looking for it', error);
       if (code === 'CLOSED') return;
       const event =
         'cannot find the dead-letter topic: without it, a record that fails stops this reader';

@@ -70,13 +70,13 @@ export class FetchChannel {
   }
 
   /** The current size limit of a fetch response. At low bandwidth, it is below the configured limit. */
-  get answerBytesMax(): number {
+  get responseBytesMax(): number {
     return this.#window.bytes;
   }
 
   /** Whether bandwidth is so low that only one fetch may be in flight. */
-  get isNarrow(): boolean {
-    return this.#window.isNarrow;
+  get isLowBandwidth(): boolean {
+    return this.#window.isLowBandwidth;
   }
 
   get isFast(): boolean {
@@ -89,7 +89,7 @@ export class FetchChannel {
   }
 
   /** Ends the backoff, because the broker is known to be back. */
-  hurry(): void {
+  endBackoff(): void {
     this.#reopenTimer?.cancel();
     this.#reopenTimer = undefined;
   }
@@ -105,7 +105,7 @@ export class FetchChannel {
    */
   nextWaitMs(): number | undefined {
     const [oldest] = this.#sent.values();
-    if (this.isNarrow)
+    if (this.isLowBandwidth)
       return oldest === undefined ? Math.min(this.#maxWaitMs, NARROW_WAIT_MS) : undefined;
     if (oldest === undefined) return this.#maxWaitMs;
     if (this.#sent.size >= REQUESTS_MAX) return undefined;
@@ -121,7 +121,7 @@ export class FetchChannel {
     const correlationId = this.#nextCorrelationId++;
     this.#sent.set(correlationId, sent);
     stream.send({ ...request, correlationId, maxWaitMs: sent.maxWaitMs });
-    this.#watchdog ??= this.#watchFor(this.#maxWaitMs + GRACE_MS);
+    this.#watchdog ??= this.#startWatchdog(this.#maxWaitMs + GRACE_MS);
   }
 
   close(): void {
@@ -138,7 +138,7 @@ export class FetchChannel {
     const channel = this.#connections.channel(this.address);
     const stream: MessageStream<FetchRequest> = channel.open(FetchService.stream, {
       onMessage: (response) => {
-        if (this.#stream === stream) this.#onAnswer(response);
+        if (this.#stream === stream) this.#onResponse(response);
       },
       onEnd: (error) => {
         if (this.#stream === stream) this.#onEnd(error);
@@ -149,7 +149,7 @@ export class FetchChannel {
     return stream;
   }
 
-  #onAnswer(response: FetchResponse): void {
+  #onResponse(response: FetchResponse): void {
     this.#connections.leaderAnswered(this.address);
     if (response.starts !== undefined) this.#connections.seenStarts.advance(response.starts);
     this.#failedInARow = 0;
@@ -182,7 +182,7 @@ export class FetchChannel {
     this.#events.onBroken(broken, this.#failedInARow, error);
   }
 
-  #watchFor(ms: number): TimerHandle {
+  #startWatchdog(ms: number): TimerHandle {
     return this.#ports.timers.after(ms, () => {
       this.#watchdog = undefined;
       const [oldest] = this.#sent.values();
@@ -190,8 +190,8 @@ export class FetchChannel {
       const limitMs = this.#maxWaitMs + this.#connections.allowing(GRACE_MS);
       const ageMs =
         this.#ports.clock.monotonicMs() - Math.max(oldest.sentMs, this.#throttledUntilMs);
-      if (ageMs < limitMs || this.#arrival.isMoving(this.#stream)) {
-        this.#watchdog = this.#watchFor(ageMs < limitMs ? limitMs - ageMs : GRACE_MS);
+      if (ageMs < limitMs || this.#arrival.isReceiving(this.#stream)) {
+        this.#watchdog = this.#startWatchdog(ageMs < limitMs ? limitMs - ageMs : GRACE_MS);
         return;
       }
       const error = new RpcError('DEADLINE_EXCEEDED', `no answer for ${Math.round(ageMs)} ms`);

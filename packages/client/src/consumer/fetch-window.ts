@@ -25,7 +25,7 @@ export class FetchWindow {
   /** How many periodic checks have found the current fetch response only partly received. */
   #checks = 0;
   /** Whether a fetch response was only partly received at the last periodic check. */
-  #isBusy = false;
+  #wasReceiving = false;
   #isFast = false;
   #timer: TimerHandle | undefined;
 
@@ -41,7 +41,7 @@ export class FetchWindow {
   }
 
   /** Whether bandwidth is so low that only one fetch may be in flight. */
-  get isNarrow(): boolean {
+  get isLowBandwidth(): boolean {
     return this.#bytes < Math.min(NARROW_BYTES, this.#bytesMax);
   }
 
@@ -54,8 +54,8 @@ export class FetchWindow {
   watch(stream: Pick<MessageStream<never>, 'missingBytes'>): void {
     if (stream.missingBytes === undefined) return;
     this.#timer = this.#timers.after(CHECK_MS, () => {
-      this.#isBusy = stream.missingBytes?.() !== 0;
-      if (this.#isBusy && ++this.#checks > 1) this.#scale(1 / 2);
+      this.#wasReceiving = stream.missingBytes?.() !== 0;
+      if (this.#wasReceiving && ++this.#checks > 1) this.#scale(1 / 2);
       this.watch(stream);
     });
   }
@@ -64,7 +64,7 @@ export class FetchWindow {
     this.#isFast = bytes >= this.#bytesMax / 4 && tookMs < FAST_MS;
     // Adjust the fetch size only after a large response. A small one is fast at any bandwidth.
     if (this.#checks <= 1 && bytes >= this.#bytes / 4) {
-      const wasQueued = this.#isBusy && tookMs > QUEUED_MS;
+      const wasQueued = this.#wasReceiving && tookMs > QUEUED_MS;
       this.#scale(wasQueued ? 1 / GROWTH : GROWTH);
     }
     this.#checks = 0;

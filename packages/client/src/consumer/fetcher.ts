@@ -13,14 +13,14 @@ import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import type { RpcError, TimerHandle } from '@relevo/base/ports';
 import type { EpochEnd, FetchResponse, FetchedPartition } from '@relevo/rpc/gen/client/fetch';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
-import { whyNoLeader } from '@relevo/client-connection/cluster-view';
+import { explainNoLeader } from '@relevo/client-connection/cluster-view';
 import type { PartitionView } from '@relevo/client-connection/cluster-view';
 import type { Connections } from '@relevo/client-connection/connections';
 import {
   RelevoError,
   brokerError,
-  callError,
-  isLoginRefusal,
+  toRelevoError,
+  isAuthenticationFailure,
 } from '@relevo/client-connection/errors';
 import type { Metadata } from '@relevo/client-connection/metadata';
 import type { Figures } from '../figures.ts';
@@ -84,7 +84,7 @@ export class Fetcher {
   readonly #readers = new Map<string, PartitionReader>();
   readonly #channels = new Map<string, FetchChannel>();
   #stopListening: () => void = () => undefined;
-  #gathering: TimerHandle | undefined;
+  #coalesceTimer: TimerHandle | undefined;
   #isRunning = false;
 
   constructor(deps: FetcherDeps, settings: ConsumerSettings, events: FetcherEvents) {
@@ -106,16 +106,16 @@ export class Fetcher {
     this.#isRunning = true;
     this.#stopListening = this.#deps.metadata.onChange((change) => {
       for (const view of change.partitions) this.#onLeader(view);
-      for (const view of change.inSync) this.#onInSync(view);
-      if (change.partitions.length > 0 || change.brokersChanged) this.pump();
+      for (const view of change.inSync) this.#onIsrChange(view);
+      if (change.partitions.length > 0 || change.brokersChanged) this.sendFetches();
     });
   }
 
   /** Ends all requests and connections until `start`. */
   stop(): void {
     this.#isRunning = false;
-    this.#gathering?.cancel();
-    this.#gathering = undefined;
+    this.#coalesceTimer?.cancel();
+    this.#coalesceTimer = undefined;
     this.#stopListening();
     for (const reader of this.#readers.values()) {
       reader.abandonFetch();
@@ -133,12 +133,12 @@ export class Fetcher {
     const { logger, random } = this.#deps.ports;
     const facts = { partition: reader.name, why: error.message, attempt: attempt + 1 };
     logger.warn('fetched records are corrupt, fetching them again', facts);
-    this.#pumpAfter(reader, backoffMs(DEFAULT_RETRY, attempt, random));
+    this.#sendFetchesAfter(reader, backoffMs(DEFAULT_RETRY, attempt, random));
     return true;
   }
 
   /** Sends requests for all partitions that can be fetched now. Call it whenever this may have changed. */
-  pump(): void {
+  sendFetches(): void {
     if (!this.#isRunning) return;
     let buffered = 0;
     for (const reader of this.#readers.values()) buffered += reader.bufferedBytes;
@@ -156,7 +156,7 @@ export class Fetcher {
       byAddress.set(led.address, group);
     }
     for (const [address, group] of byAddress) {
-      const { isNarrow } = this.#channel(address);
+      const { isLowBandwidth: isNarrow } = this.#channel(address);
       const parts = isNarrow ? [rotated(group, this.#deps.ports.random.float())] : inParts(group);
       for (const part of parts) this.#send(address, part, bufferBytes - buffered);
     }
@@ -170,7 +170,11 @@ export class Fetcher {
     const view = metadata.view.partition(reader.topicId, reader.partition);
     const address = view && (this.#followerAddress(reader) ?? metadata.leaderAddress(view));
     if (view === undefined || address === undefined) {
-      this.stalled(reader, 'LEADER_NOT_AVAILABLE', view === undefined ? '' : whyNoLeader(view));
+      this.noteStall(
+        reader,
+        'LEADER_NOT_AVAILABLE',
+        view === undefined ? '' : explainNoLeader(view),
+      );
       this.#retryLater(reader);
       return undefined;
     }
@@ -206,7 +210,7 @@ export class Fetcher {
     const maxWaitMs = channel.nextWaitMs();
     if (maxWaitMs === undefined) return;
     const fair = Math.max(FETCH_BYTES_MIN, Math.floor(room / (channel.requestCount + 1)));
-    const maxBytes = Math.min(fair, Math.max(channel.answerBytesMax, backlogBytes));
+    const maxBytes = Math.min(fair, Math.max(channel.responseBytesMax, backlogBytes));
     const sent: SentFetch = {
       readers: group.map(({ reader }) => ({ reader, generation: reader.generation })),
       sentMs: this.#deps.ports.clock.monotonicMs(),
@@ -238,15 +242,15 @@ export class Fetcher {
     const { maxWaitMs, fetchBytes } = this.#settings;
     const options = { maxWaitMs, answerBytesMax: fetchBytes * ANSWER_PARTITIONS };
     const channel = new FetchChannel(address, this.#deps, options, {
-      onAnswer: (sent, response) => this.#onAnswer(sent, response),
+      onAnswer: (sent, response) => this.#onResponse(sent, response),
       onBroken: (...broken) => this.#onBroken(...broken),
-      onReady: () => this.pump(),
+      onReady: () => this.sendFetches(),
     });
     this.#channels.set(address, channel);
     return channel;
   }
 
-  #onAnswer(sent: SentFetch, response: FetchResponse): void {
+  #onResponse(sent: SentFetch, response: FetchResponse): void {
     const current = new Set<PartitionReader>();
     for (const { reader, generation } of sent.readers) {
       if (reader.generation !== generation) continue;
@@ -269,15 +273,15 @@ export class Fetcher {
       ({ error, batches, diverging }) =>
         error === 0 && batches.length === 0 && diverging === undefined,
     );
-    if (isEmpty) this.#pumpTogether();
-    else this.pump();
+    if (isEmpty) this.#sendFetchesTogether();
+    else this.sendFetches();
   }
 
   /** Fetches after a short delay, so that partitions whose empty responses arrive together share one request. */
-  #pumpTogether(): void {
-    this.#gathering ??= this.#deps.ports.timers.after(GATHER_MS, () => {
-      this.#gathering = undefined;
-      this.pump();
+  #sendFetchesTogether(): void {
+    this.#coalesceTimer ??= this.#deps.ports.timers.after(GATHER_MS, () => {
+      this.#coalesceTimer = undefined;
+      this.sendFetches();
     });
   }
 
@@ -287,12 +291,12 @@ export class Fetcher {
       reader.failedInARow = 0;
       if (reader.follower !== undefined) reader.followerFailuresInARow = 0;
       if (answer.readReplica !== undefined) reader.follower = brokerId(answer.readReplica);
-      this.#readsAgain(reader);
+      this.#clearStall(reader);
       if (answer.diverging !== undefined) {
         this.#events.onDiverging(reader, answer.diverging);
         return;
       }
-      this.#noteEnd(reader, answer);
+      this.#noteEndOffsets(reader, answer);
       if (answer.batches.length === 0) return;
       this.#deps.figures.bytesFetched += answer.batches.length;
       reader.push(answer.batches, answer.aborted);
@@ -314,7 +318,7 @@ export class Fetcher {
   }
 
   /** Stores a partition's end offsets from a fetch response. Warns once if an open transaction blocks it for long. */
-  #noteEnd(reader: PartitionReader, answer: FetchedPartition): void {
+  #noteEndOffsets(reader: PartitionReader, answer: FetchedPartition): void {
     const isCommitted = this.#settings.isolation === 'read_committed';
     const endOffset = isCommitted ? answer.lastStableOffset : answer.highWatermark;
     const hasMoved = endOffset !== reader.endOffset || answer.batches.length > 0;
@@ -345,7 +349,7 @@ export class Fetcher {
     ports.logger.debug('retrying fetch', { partition: reader.name, reason: code });
     // If the leader is new, this triggers #onLeader, which fetches from it at once.
     metadata.applyHint(reader.topicId, reader.partition, answer.currentLeader);
-    this.stalled(reader, code, answer.message);
+    this.noteStall(reader, code, answer.message);
     if (reader.generation === generation && !reader.isFetching) this.#retryLater(reader);
   }
 
@@ -354,21 +358,21 @@ export class Fetcher {
       if (reader.generation !== generation) continue;
       reader.isFetching = false;
       if (reader.follower !== undefined) this.#leaveFollower(reader, 'it cannot be reached');
-      else if (isLoginRefusal(error) && this.#isRunning)
-        this.#events.onFailed(reader, callError(reader.name, error));
-      else this.stalled(reader, 'LEADER_NOT_AVAILABLE', 'the leader cannot be reached');
+      else if (isAuthenticationFailure(error) && this.#isRunning)
+        this.#events.onFailed(reader, toRelevoError(reader.name, error));
+      else this.noteStall(reader, 'LEADER_NOT_AVAILABLE', 'the leader cannot be reached');
     }
     if (failedInARow > 1) this.#deps.metadata.refresh();
-    this.pump();
+    this.sendFetches();
   }
 
   /** Switches back to the leader if the follower that we are fetching from has left the ISR. */
-  #onInSync({ topicId, partition, isr }: PartitionView): void {
+  #onIsrChange({ topicId, partition, isr }: PartitionView): void {
     const reader = this.#readers.get(keyOf(topicId, partition));
     if (reader?.follower === undefined || isr.includes(reader.follower)) return;
     reader.abandonFetch();
     this.#leaveFollower(reader, 'it is out of sync');
-    this.#pumpTogether();
+    this.#sendFetchesTogether();
   }
 
   #onLeader(view: PartitionView): void {
@@ -379,11 +383,11 @@ export class Fetcher {
     reader.follower = undefined;
     reader.leaderOnlyUntilMs = -Infinity;
     const address = this.#deps.metadata.leaderAddress(view);
-    if (address !== undefined) this.#channels.get(address)?.hurry();
+    if (address !== undefined) this.#channels.get(address)?.endBackoff();
   }
 
   /** Records that the partition could not be read, and reports it if that lasts. */
-  stalled(reader: PartitionReader, code: ErrorCode, message: string): void {
+  noteStall(reader: PartitionReader, code: ErrorCode, message: string): void {
     const { clock, logger } = this.#deps.ports;
     const nowMs = clock.monotonicMs();
     const why = message === '' ? ERRORS[code].meaning : message;
@@ -401,7 +405,7 @@ export class Fetcher {
     this.#events.onStalled(reader, code, why, forMs);
   }
 
-  #readsAgain(reader: PartitionReader): void {
+  #clearStall(reader: PartitionReader): void {
     if (reader.stall === undefined) return;
     if (reader.stall.isTold) {
       this.#deps.ports.logger.info('partition can be read again', { partition: reader.name });
@@ -413,13 +417,13 @@ export class Fetcher {
     const { metadata, ports } = this.#deps;
     const waitMs = backoffMs(DEFAULT_RETRY, reader.failedInARow++, ports.random);
     metadata.refresh();
-    this.#pumpAfter(reader, waitMs);
+    this.#sendFetchesAfter(reader, waitMs);
   }
 
-  #pumpAfter(reader: PartitionReader, waitMs: number): void {
+  #sendFetchesAfter(reader: PartitionReader, waitMs: number): void {
     reader.retryTimer = this.#deps.ports.timers.after(waitMs, () => {
       reader.retryTimer = undefined;
-      this.pump();
+      this.sendFetches();
     });
   }
 }

@@ -5,7 +5,7 @@ import { RelevoError } from '@relevo/client-connection/errors';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import type { Call } from '../health/pending-calls.ts';
 import type { AccumulatorDeps } from '../producer/accumulator.ts';
-import { DEAD_LETTER, DeadLetters, lookForDeadLetterTopic } from './dead-letters.ts';
+import { DEAD_LETTER_CALL, DeadLetterWriter, warnIfNoDeadLetterTopic } from './dead-letters.ts';
 import type { DeadLetter } from './dead-letters.ts';
 
 /** A record that could not be deserialized, as it is in the log. */
@@ -26,23 +26,23 @@ export type InvalidRecordPolicy =
   | ((record: InvalidRecord) => unknown)
   | { readonly deadLetterTopic: string };
 
-export class InvalidRecords {
+export class InvalidRecordHandler {
   #policy: InvalidRecordPolicy;
   #handling: DeadLetter['handling'];
-  readonly #letters: DeadLetters;
+  readonly #deadLetters: DeadLetterWriter;
 
   constructor(policy: InvalidRecordPolicy, deps: AccumulatorDeps) {
     this.#policy = policy;
-    this.#letters = new DeadLetters(deps);
-    if (typeof policy === 'object') lookForDeadLetterTopic(policy.deadLetterTopic, deps);
+    this.#deadLetters = new DeadLetterWriter(deps);
+    if (typeof policy === 'object') warnIfNoDeadLetterTopic(policy.deadLetterTopic, deps);
   }
 
-  /** What a promise from `take` waits for. */
+  /** What a promise from `applyPolicy` waits for. */
   get call(): Call {
-    return typeof this.#policy === 'object' ? DEAD_LETTER : { call: 'onInvalidRecord' };
+    return typeof this.#policy === 'object' ? DEAD_LETTER_CALL : { call: 'onInvalidRecord' };
   }
 
-  buryIn(deadLetterTopic: string, group: string): void {
+  deadLetterTo(deadLetterTopic: string, group: string): void {
     this.#policy = { deadLetterTopic };
     this.#handling = { group, attempts: 0 };
   }
@@ -51,12 +51,12 @@ export class InvalidRecords {
    * Applies the policy to an invalid record. Returns undefined if it can be skipped now, or a
    * promise if it can be skipped later. Throws if it must not be skipped.
    */
-  take(record: InvalidRecord): Promise<void> | undefined {
+  applyPolicy(record: InvalidRecord): Promise<void> | undefined {
     const policy = this.#policy;
     if (policy === 'error') throw record.error;
     if (typeof policy === 'object') {
       const letter = { ...record, error: record.error.message, handling: this.#handling };
-      return this.#letters.write(letter, policy.deadLetterTopic);
+      return this.#deadLetters.write(letter, policy.deadLetterTopic);
     }
     try {
       const result = policy(record);
@@ -67,7 +67,7 @@ export class InvalidRecords {
   }
 
   close(): void {
-    this.#letters.close();
+    this.#deadLetters.close();
   }
 }
 

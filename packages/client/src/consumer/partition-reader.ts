@@ -76,7 +76,7 @@ export class PartitionReader {
   /** While true, no records are returned to the consumer. Unlike with `isPaused`, fetching continues. */
   isHeld = false;
   /** Set while the current record is being handled as invalid, or waits for its schema; nothing after it is read. */
-  burial: Promise<void> | undefined;
+  pendingInvalidRecord: Promise<void> | undefined;
   /** Whether a fetch request for this partition is in flight. */
   isFetching = false;
   /** Whether this partition is in the consumer's queue of partitions that have fetched records to return. */
@@ -112,12 +112,12 @@ export class PartitionReader {
   /** The leader epochs seen in fetched batches, each with its first offset. They are used to detect log truncation. */
   #epochs: EpochStart[] = [];
   /** The fetch offset that was out of range. */
-  #lostAt: number | undefined;
+  #outOfRangeOffset: number | undefined;
   /** Whether the last out-of-range fetch offset was below the log start offset, rather than beyond the log end. */
   #wasDeleted = false;
   /** The offset at which the last corrupt batch was found, and how many times that batch was fetched again. */
-  #damage: { readonly position: number; readonly times: number } | undefined;
-  #mustTellDamage = false;
+  #corruptBatch: { readonly position: number; readonly times: number } | undefined;
+  #mustReportCorruption = false;
   #isClosed = false;
 
   constructor(topic: string, topicId: string, partition: number, deps: ReaderDeps) {
@@ -130,7 +130,9 @@ export class PartitionReader {
 
   /** Whether the consumer may take records. */
   get isOpen(): boolean {
-    return !this.isPaused && !this.isHeld && !this.#isClosed && this.burial === undefined;
+    return (
+      !this.isPaused && !this.isHeld && !this.#isClosed && this.pendingInvalidRecord === undefined
+    );
   }
 
   /** The number of unread offsets that an open transaction holds back. */
@@ -184,21 +186,21 @@ export class PartitionReader {
   /** Rewinds to fetch a corrupt batch again. Returns the number of earlier retries, or undefined at the limit. */
   refetch(): number | undefined {
     const { position = 0 } = this;
-    const attempt = this.#damage?.position === position ? this.#damage.times : 0;
+    const attempt = this.#corruptBatch?.position === position ? this.#corruptBatch.times : 0;
     if (attempt >= REFETCHES_MAX) {
-      this.#damage = undefined;
+      this.#corruptBatch = undefined;
       return undefined;
     }
-    this.#damage = { position, times: attempt + 1 };
+    this.#corruptBatch = { position, times: attempt + 1 };
     this.rewind();
-    this.#mustTellDamage = true;
+    this.#mustReportCorruption = true;
     return attempt;
   }
 
   /** Whether the next fetch must report a corrupt batch to the leader. It is reported once. */
   takeDamage(): boolean {
-    const must = this.#mustTellDamage;
-    this.#mustTellDamage = false;
+    const must = this.#mustReportCorruption;
+    this.#mustReportCorruption = false;
     return must;
   }
 
@@ -222,8 +224,8 @@ export class PartitionReader {
     else if (known.at(-1)?.epoch === lastEpoch) this.#epochs = known;
     else this.#epochs = [{ epoch: lastEpoch, offset: offset - 1 }];
     this.#seeks++;
-    this.#lostAt = undefined;
-    this.burial = undefined;
+    this.#outOfRangeOffset = undefined;
+    this.pendingInvalidRecord = undefined;
     this.start = undefined;
     this.fetchOffset = offset;
     this.position = offset;
@@ -258,15 +260,15 @@ export class PartitionReader {
    */
   loseFetchOffset(logStartOffset: number): void {
     this.abandonFetch();
-    this.#lostAt = this.fetchOffset;
+    this.#outOfRangeOffset = this.fetchOffset;
     this.#wasDeleted = (this.fetchOffset ?? Infinity) < logStartOffset;
     this.fetchOffset = undefined;
   }
 
   /** Continues fetching at `offset`. Returns the gap, if records are skipped. */
   resumeFetch(offset: number): { readonly from: number; readonly to: number } | undefined {
-    const from = this.#lostAt;
-    this.#lostAt = undefined;
+    const from = this.#outOfRangeOffset;
+    this.#outOfRangeOffset = undefined;
     // A fetch said that offset `from` was deleted, but the offset lookup that followed shows that
     // the leader still has it. So continue at `from`, and skip nothing.
     if (from !== undefined && this.#wasDeleted && offset <= from) {

@@ -12,14 +12,14 @@ import type { RecordView } from '@relevo/record/records';
 import type { EpochEnd } from '@relevo/rpc/gen/client/fetch';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import type { Connections } from '@relevo/client-connection/connections';
-import { RelevoError, callError, closedError } from '@relevo/client-connection/errors';
+import { RelevoError, toRelevoError, closedError } from '@relevo/client-connection/errors';
 import type { Metadata } from '@relevo/client-connection/metadata';
 import type { CloseDeadline } from '../close-deadline.ts';
 import type { Figures } from '../figures.ts';
 import type { HandlerState } from '../handlers/handler-state.ts';
 import { ReadingActivity } from '../health/activity.ts';
-import { withProblem } from '../health/failures.ts';
-import { SCHEMA_LOOKUP } from '../health/pending-calls.ts';
+import { withHealthProblem } from '../health/failures.ts';
+import { SCHEMA_LOOKUP_CALL } from '../health/pending-calls.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
 import type { DecoderOf } from '../schemas/decoding.ts';
 import type { Serializer } from '../serializers.ts';
@@ -33,10 +33,10 @@ import type {
 } from './consumer-options.ts';
 import { deserializersOf } from './deserializers.ts';
 import { Fetcher } from './fetcher.ts';
-import { InvalidRecords } from './invalid-records.ts';
+import { InvalidRecordHandler } from './invalid-records.ts';
 import { PartitionReader } from './partition-reader.ts';
 import type { LoadResult } from './partition-reader.ts';
-import { StartOffsets } from './start-offsets.ts';
+import { StartOffsetResolver } from './start-offsets.ts';
 import { WaitingReads } from './waiting-reads.ts';
 
 export interface PartitionSetDeps {
@@ -85,11 +85,11 @@ export class PartitionSet<Key, Value> {
   readonly #events: PartitionSetEvents;
   readonly #key: Serializer<never, Key>;
   readonly #value: Serializer<never, Value>;
-  readonly #invalid: InvalidRecords;
+  readonly #invalid: InvalidRecordHandler;
   readonly #fetcher: Fetcher;
-  readonly #starts: StartOffsets;
+  readonly #starts: StartOffsetResolver;
   #readers: readonly PartitionReader[] = [];
-  readonly #line = new Fifo<PartitionReader>();
+  readonly #readyQueue = new Fifo<PartitionReader>();
   readonly #waiting = new WaitingReads();
   #current: PartitionReader | undefined;
   #hasEnded = false;
@@ -110,14 +110,14 @@ export class PartitionSet<Key, Value> {
     const { key, value } = deserializersOf(options);
     this.#key = key;
     this.#value = value;
-    this.#invalid = new InvalidRecords(settings.onInvalidRecord, deps);
+    this.#invalid = new InvalidRecordHandler(settings.onInvalidRecord, deps);
     this.activity = new ReadingActivity(deps.ports, {
       readers: () => this.#readers,
       handlers: () => events.handlers?.(),
     });
-    this.#starts = new StartOffsets(deps, settings.isolation, {
+    this.#starts = new StartOffsetResolver(deps, settings.isolation, {
       onFound: (reader, offset) => this.#onStart(reader, offset),
-      onRefused: (reader, code, message) => this.#fetcher.stalled(reader, code, message),
+      onRefused: (reader, code, message) => this.#fetcher.noteStall(reader, code, message),
       onFailed: (readers, error) => events.onNoStart(readers, error),
     });
     this.#fetcher = new Fetcher(deps, settings, {
@@ -127,7 +127,7 @@ export class PartitionSet<Key, Value> {
       onDiverging: (reader, from) => this.#onDiverging(reader, from),
       onStalled: ({ topic, partition }, code, message, forMs) =>
         options.onStalled?.({ topic, partition, code, message, forMs }),
-      onFailed: (reader, error) => this.#cannotRead(reader, error),
+      onFailed: (reader, error) => this.#onReadError(reader, error),
     });
   }
 
@@ -165,7 +165,8 @@ export class PartitionSet<Key, Value> {
 
   /** Makes dead letters of invalid records, unless the application has set `onInvalidRecord`. */
   buryInvalidRecords(deadLetterTopic: string, group: string): void {
-    if (this.#options.onInvalidRecord === undefined) this.#invalid.buryIn(deadLetterTopic, group);
+    if (this.#options.onInvalidRecord === undefined)
+      this.#invalid.deadLetterTo(deadLetterTopic, group);
   }
 
   hasFailedAt(reader: PartitionReader): boolean {
@@ -225,17 +226,17 @@ export class PartitionSet<Key, Value> {
       reader.close();
       if (this.#current === reader) this.#current = undefined;
     }
-    this.#fetcher.pump();
+    this.#fetcher.sendFetches();
   }
 
   resolveStarts(readers: readonly PartitionReader[]): void {
     this.#starts.resolve(readers);
-    this.#fetcher.pump();
+    this.#fetcher.sendFetches();
   }
 
   moveTo(reader: PartitionReader, offset: number, leaderEpoch: number | undefined): void {
     reader.moveTo(offset, leaderEpoch);
-    this.#fetcher.pump();
+    this.#fetcher.sendFetches();
   }
 
   setPaused(readers: readonly PartitionReader[], isPaused: boolean): void {
@@ -247,7 +248,7 @@ export class PartitionSet<Key, Value> {
   /** Resumes fetching and returning the records of these partitions, after they were unpaused. */
   release(readers: readonly PartitionReader[]): void {
     for (const reader of readers) this.#queue(reader);
-    this.#fetcher.pump();
+    this.#fetcher.sendFetches();
     this.serve();
   }
 
@@ -264,7 +265,7 @@ export class PartitionSet<Key, Value> {
     try {
       value = this.#waiting.isEmpty ? take() : undefined;
     } catch (error) {
-      return Promise.reject(callError('consuming', error));
+      return Promise.reject(toRelevoError('consuming', error));
     }
     if (value !== undefined) return Promise.resolve({ done: false, value });
     const error = this.failure();
@@ -275,7 +276,7 @@ export class PartitionSet<Key, Value> {
 
   take<Item>(make: MakeItem<Key, Value, Item>): Item | undefined {
     for (;;) {
-      const reader = this.#readable();
+      const reader = this.#nextReadable();
       const view = reader === undefined ? undefined : this.#peek(reader);
       if (reader === undefined || view === undefined) return undefined;
       const record = this.#deserialize(reader, view);
@@ -293,7 +294,7 @@ export class PartitionSet<Key, Value> {
     limit: (reader: PartitionReader) => number = () => Infinity,
   ): Item[] | undefined {
     for (;;) {
-      const reader = this.#readable();
+      const reader = this.#nextReadable();
       if (reader === undefined) return undefined;
       const items: Item[] = [];
       const max = limit(reader);
@@ -317,15 +318,15 @@ export class PartitionSet<Key, Value> {
     if (view !== undefined || !reader.hasData) return view;
     const before = reader.bufferedBytes;
     const loaded = this.#load(reader);
-    if (reader.bufferedBytes < before) this.#fetcher.pump();
+    if (reader.bufferedBytes < before) this.#fetcher.sendFetches();
     return loaded ? this.#peek(reader) : undefined;
   }
 
   /** Picks the next partition that has a record ready for the application, if any. */
-  #readable(): PartitionReader | undefined {
+  #nextReadable(): PartitionReader | undefined {
     if (this.#events.mayRead?.() === false) return undefined;
     for (;;) {
-      const reader = this.#current ?? this.#line.shift();
+      const reader = this.#current ?? this.#readyQueue.shift();
       if (reader === undefined) {
         this.#events.onEmpty?.();
         return undefined;
@@ -342,7 +343,7 @@ export class PartitionSet<Key, Value> {
     try {
       return reader.peek();
     } catch (error) {
-      this.#cannotRead(reader, callError(reader.name, error));
+      this.#onReadError(reader, toRelevoError(reader.name, error));
       return undefined;
     }
   }
@@ -352,14 +353,14 @@ export class PartitionSet<Key, Value> {
     try {
       result = reader.load();
     } catch (error) {
-      this.#cannotRead(reader, callError(reader.name, error));
+      this.#onReadError(reader, toRelevoError(reader.name, error));
       return false;
     }
     if (result === 'loaded') return true;
     if (result === 'empty') return false;
     result.then(
       () => this.#onData(reader),
-      (error: unknown) => this.#cannotRead(reader, callError(reader.name, error)),
+      (error: unknown) => this.#onReadError(reader, toRelevoError(reader.name, error)),
     );
     return false;
   }
@@ -385,7 +386,7 @@ export class PartitionSet<Key, Value> {
     } catch (error) {
       if (isSchemaPending(error)) {
         this.activity.track(
-          { ...SCHEMA_LOOKUP, topic, partition, offset: view.offset },
+          { ...SCHEMA_LOOKUP_CALL, topic, partition, offset: view.offset },
           error.loading,
         );
         this.#suspend(reader, error.loading, 'repeat');
@@ -397,19 +398,19 @@ export class PartitionSet<Key, Value> {
   #onInvalid(reader: PartitionReader, view: RecordView, cause: unknown): void {
     const { topic, partition } = reader;
     const { offset, timestamp, headers } = view;
-    const { message } = callError('a deserializer failed', cause);
+    const { message } = toRelevoError('a deserializer failed', cause);
     const error = new RelevoError(
       'SERIALIZATION_FAILED',
       `${reader.name} at offset ${offset}: ${message}; seek to ${offset + 1} to skip it, or set onInvalidRecord`,
       { cause },
     );
-    withProblem(error, { call: 'deserialize', topic, partition, offset });
+    withHealthProblem(error, { call: 'deserialize', topic, partition, offset });
     const key = view.key as Buffer | null;
     const value = view.value as Buffer | null;
     const record = { topic, partition, offset, timestamp, key, value, headers, error };
     let burial: Promise<void> | undefined;
     try {
-      burial = this.#invalid.take(record);
+      burial = this.#invalid.applyPolicy(record);
     } catch (failure) {
       this.#failAtRecord(reader, failure);
       return;
@@ -421,13 +422,13 @@ export class PartitionSet<Key, Value> {
 
   /** Pauses a partition until `work` resolves. Its current record is then skipped or read again, as `after` says. */
   #suspend(reader: PartitionReader, work: Promise<void>, after: 'skip' | 'repeat'): void {
-    reader.burial = work;
+    reader.pendingInvalidRecord = work;
     // Ignore the outcome of `work` if the consumer has seeked, failed or closed in the meantime.
-    const isOver = (): boolean => reader.burial !== work;
+    const isOver = (): boolean => reader.pendingInvalidRecord !== work;
     work.then(
       () => {
         if (isOver()) return;
-        reader.burial = undefined;
+        reader.pendingInvalidRecord = undefined;
         if (after === 'skip') reader.advance();
         this.#onData(reader);
       },
@@ -442,7 +443,7 @@ export class PartitionSet<Key, Value> {
    * before it. Otherwise an application that seeks past the invalid record would also skip those.
    */
   #failAtRecord(reader: PartitionReader, failure: unknown): void {
-    const error = callError(reader.name, failure);
+    const error = toRelevoError(reader.name, failure);
     const failing = this.#events.untilHandled?.(reader)?.then(() => Promise.reject(error));
     if (failing === undefined) this.#fail(error, reader);
     else this.#suspend(reader, failing, 'repeat');
@@ -460,7 +461,7 @@ export class PartitionSet<Key, Value> {
   #queue(reader: PartitionReader): void {
     if (reader.isQueued || !reader.hasData) return;
     reader.isQueued = true;
-    this.#line.push(reader);
+    this.#readyQueue.push(reader);
   }
 
   #onStart(reader: PartitionReader, offset: number): void {
@@ -476,7 +477,7 @@ export class PartitionSet<Key, Value> {
         if (!isOver()) this.#begin(reader, offset);
       },
       (error: unknown) => {
-        if (!isOver()) this.#cannotRead(reader, callError(reader.name, error));
+        if (!isOver()) this.#onReadError(reader, toRelevoError(reader.name, error));
       },
     );
   }
@@ -490,7 +491,7 @@ export class PartitionSet<Key, Value> {
       this.#deps.figures.offsetsSkipped += Math.max(0, gap.to - gap.from);
       this.#options.onGap?.({ topic, partition, ...gap });
     }
-    this.#fetcher.pump();
+    this.#fetcher.sendFetches();
     // The start offset is at or past the `until` option, so let waiting reads see that they are
     // done.
     if (offset >= reader.until) {
@@ -515,7 +516,7 @@ export class PartitionSet<Key, Value> {
     const divergence = reader.commonEnd(from);
     if (position === undefined || divergence >= position) {
       reader.rewind();
-      this.#fetcher.pump();
+      this.#fetcher.sendFetches();
       return;
     }
     reader.divergence = divergence;
@@ -537,7 +538,7 @@ export class PartitionSet<Key, Value> {
   }
 
   /** Fails the consumer, unless the error is a corrupt batch that can be fetched again. */
-  #cannotRead(reader: PartitionReader, error: RelevoError): void {
+  #onReadError(reader: PartitionReader, error: RelevoError): void {
     if (error.code === 'CORRUPT_RECORDS' && this.#fetcher.fetchAgain(reader, error)) return;
     this.#fail(error, reader);
   }

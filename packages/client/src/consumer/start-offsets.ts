@@ -1,10 +1,10 @@
 /** Finds out at which offsets partitions start. Each one starts as soon as its leader has answered. */
 import type { ErrorCode } from '@relevo/base/errors';
-import { callError } from '@relevo/client-connection/errors';
+import { toRelevoError } from '@relevo/client-connection/errors';
 import type { RelevoError } from '@relevo/client-connection/errors';
 import type { Isolation } from '../isolation.ts';
-import { listingOf, lookUpOffsets, queryOf } from '../offset-lookup.ts';
-import type { LookupDeps, OffsetQuery } from '../offset-lookup.ts';
+import { listOffsetsCall, lookUpOffsets, offsetQueryOf } from '../offset-lookup.ts';
+import type { OffsetLookupDeps, OffsetQuery } from '../offset-lookup.ts';
 import { wireTimestamp } from './consumer-options.ts';
 import type { StartPosition } from './consumer-options.ts';
 import type { PartitionReader } from './partition-reader.ts';
@@ -19,16 +19,16 @@ export interface StartOffsetEvents {
 }
 
 /** Whether a start position can resolve to the log end offset: `latest`, or a timestamp after the last record. */
-export const mayBeEnd = (start: StartPosition | undefined): boolean =>
+export const mayResolveToLogEnd = (start: StartPosition | undefined): boolean =>
   start === 'latest' || (typeof start === 'object' && 'timestamp' in start);
 
-export class StartOffsets {
-  readonly #deps: LookupDeps;
+export class StartOffsetResolver {
+  readonly #deps: OffsetLookupDeps;
   readonly #isolation: Isolation;
   readonly #events: StartOffsetEvents;
   #abort = new AbortController();
 
-  constructor(deps: LookupDeps, isolation: Isolation, events: StartOffsetEvents) {
+  constructor(deps: OffsetLookupDeps, isolation: Isolation, events: StartOffsetEvents) {
     this.#deps = deps;
     this.#isolation = isolation;
     this.#events = events;
@@ -42,7 +42,7 @@ export class StartOffsets {
       if (start === undefined) continue;
       if (typeof start === 'object' && 'offset' in start) {
         reader.moveTo(start.offset, start.leaderEpoch);
-      } else open.set(queryOf(reader, wireTimestamp(start)), reader);
+      } else open.set(offsetQueryOf(reader, wireTimestamp(start)), reader);
     }
     if (open.size > 0) this.#lookUp(open);
   }
@@ -60,7 +60,7 @@ export class StartOffsets {
     const options = {
       timeoutMs: Infinity,
       signal,
-      ask: listingOf(this.#isolation),
+      ask: listOffsetsCall(this.#isolation),
       onRefused: (query: OffsetQuery, code: ErrorCode, message: string): void => {
         const reader = open.get(query);
         if (reader?.start !== undefined && !signal.aborted) {
@@ -83,7 +83,7 @@ export class StartOffsets {
       })
       .catch((error: unknown) => {
         if (signal.aborted) return;
-        const failure = callError('looking up the start offsets', error);
+        const failure = toRelevoError('looking up the start offsets', error);
         const waiting = [...open.values()].filter(({ start }) => start !== undefined);
         this.#events.onFailed(waiting, failure);
       });

@@ -1,5 +1,5 @@
 import { Fifo } from '@relevo/base/fifo';
-import { callError } from '@relevo/client-connection/errors';
+import { toRelevoError } from '@relevo/client-connection/errors';
 import type { RelevoError } from '@relevo/client-connection/errors';
 
 interface Waiter {
@@ -46,7 +46,7 @@ export class WaitingReads {
         this.#waiters.shift();
       } catch (error) {
         this.#waiters.shift();
-        waiter.end(callError('consuming', error));
+        waiter.end(toRelevoError('consuming', error));
       }
     }
     this.#isServing = false;

@@ -6,7 +6,7 @@ import { messageOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { CommittedOffset } from '@relevo/rpc/gen/client/groups';
-import { callError } from '@relevo/client-connection/errors';
+import { toRelevoError } from '@relevo/client-connection/errors';
 import type { RelevoError } from '@relevo/client-connection/errors';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import {
@@ -19,20 +19,20 @@ import { CLOSE_TIMEOUT_MS } from '../close-deadline.ts';
 import type { StartPosition } from '../consumer/consumer-options.ts';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { PartitionSet, PartitionSetDeps } from '../consumer/partition-set.ts';
-import { mayBeEnd } from '../consumer/start-offsets.ts';
-import { missingTopics, waitProblems } from '../health/activity.ts';
+import { mayResolveToLogEnd } from '../consumer/start-offsets.ts';
+import { missingTopicProblems, waitProblems } from '../health/activity.ts';
 import type { Activity, HealthProblem } from '../health/health.ts';
-import { Reporter } from '../health/reporter.ts';
+import { HealthReporter } from '../health/reporter.ts';
 import { Callbacks } from './callbacks.ts';
 import { Ownership } from './ownership.ts';
-import { EarlierRecords } from './earlier-records.ts';
+import { FormerAssignments } from './earlier-records.ts';
 import type { AssignmentChange, GroupConsumerOptions, GroupSettings } from './group-options.ts';
 import type { GroupPartition } from '@relevo/client-core/group/member-state';
 import { untilGroupStarted } from './group-start.ts';
 import { Membership } from './membership.ts';
 import type { Loss } from './membership.ts';
-import { GroupOffsets, isFenced, isGone } from './offsets.ts';
-import { SlowRecords, busyText } from './slow-records.ts';
+import { GroupOffsets, isMemberFencedError, isTopicDeletedError } from './offsets.ts';
+import { SlowRecords, busyRecordsText } from './slow-records.ts';
 import type { BusyRecords } from './slow-records.ts';
 
 export interface AssignmentEvents {
@@ -74,17 +74,17 @@ export class Assignments<Key, Value> {
   readonly #partitions: PartitionSet<Key, Value>;
   readonly #events: AssignmentEvents;
   readonly #ownerships = new Map<PartitionReader, Ownership>();
-  readonly #earlier = new EarlierRecords();
+  readonly #earlier = new FormerAssignments();
   /** The partition count of each topic at the time when the consumer joined, by topic id. */
-  #countsAtStart: ReadonlyMap<string, number> = new Map();
+  #partitionCountsAtJoin: ReadonlyMap<string, number> = new Map();
   /** Resolves during closing, once the records in progress are processed and their offsets are committed. */
   readonly #finished = deferred<void>();
-  #givingUp: Promise<void> = Promise.resolve();
+  #revoking: Promise<void> = Promise.resolve();
   /** Start offsets that must be committed before their partitions are read. */
-  readonly #starts: { readonly ownership: Ownership; readonly offset: number }[] = [];
+  readonly #uncommittedStarts: { readonly ownership: Ownership; readonly offset: number }[] = [];
   /** The partitions that wait for their committed offsets, and since when, in monotonic ms. */
-  readonly #beginning = new Map<readonly Ownership[], number>();
-  #keeping: Promise<void> | undefined;
+  readonly #awaitingOffsets = new Map<readonly Ownership[], number>();
+  #committingStarts: Promise<void> | undefined;
   #commitTimer: TimerHandle | undefined;
   #isEnding = false;
   #mayDrain = true;
@@ -112,7 +112,7 @@ export class Assignments<Key, Value> {
     const subscription = { topics, topicPattern };
     this.callbacks = new Callbacks(partitions.activity);
     this.slowRecords = new SlowRecords(group, deps.ports);
-    const reporter = new Reporter(deps.ports.clock, {
+    const reporter = new HealthReporter(deps.ports.clock, {
       activity: () => events.reported(),
       paused: () =>
         [...this.#ownerships.keys()]
@@ -125,7 +125,7 @@ export class Assignments<Key, Value> {
       deps,
       {
         onTaken: (taken, reason) => this.#claimPartitions(taken, reason),
-        onGivenUp: (wanted, reason) => this.#giveUp(wanted, reason),
+        onGivenUp: (wanted, reason) => this.#revoke(wanted, reason),
         onLost: (loss) => this.#lose(loss),
         onRenewed: () => events.onRenewed(this.slowRecords.check(this.busy())),
         nextReport: (mayBeLost) => reporter.next(mayBeLost),
@@ -140,11 +140,11 @@ export class Assignments<Key, Value> {
     const topics = this.#deps.metadata.view
       .topics()
       .filter(({ name }) => this.#settings.reads(name));
-    this.#countsAtStart = new Map(
+    this.#partitionCountsAtJoin = new Map(
       topics.map(({ topicId, partitionCount }) => [topicId, partitionCount]),
     );
     if (this.#settings.autoCommit) this.#commitLater();
-    for (const name of this.#settings.topics) this.#lookFor(name);
+    for (const name of this.#settings.topics) this.#warnIfTopicMissing(name);
     return this.membership.join();
   }
 
@@ -152,7 +152,7 @@ export class Assignments<Key, Value> {
   untilStarted(): Promise<void> {
     const { metadata, ports } = this.#deps;
     const atEnd = (): GroupPartition[] =>
-      [...this.#countsAtStart]
+      [...this.#partitionCountsAtJoin]
         .flatMap(([topicId, length]) => {
           const topic = metadata.view.topicById(topicId)?.name;
           if (topic === undefined) return [];
@@ -162,14 +162,14 @@ export class Assignments<Key, Value> {
           // With a timestamp as `from`, wait only for our own partitions. Other members may never
           // commit the offset that they have found for the timestamp.
           const start = this.#startOf(each);
-          return start === 'latest' || (mayBeEnd(start) && this.find(each) !== undefined);
+          return start === 'latest' || (mayResolveToLogEnd(start) && this.find(each) !== undefined);
         });
     const deps = { ports, link: this.membership.link, partitions: this.#partitions, atEnd };
     return untilGroupStarted(this.#settings.group, deps);
   }
 
   /** Warns if a subscribed topic does not exist. That is no error, because the group reads it once it is created. */
-  #lookFor(topic: string): void {
+  #warnIfTopicMissing(topic: string): void {
     const { metadata, ports } = this.#deps;
     metadata.waitForTopic(topic, { timeoutMs: TOPIC_TIMEOUT_MS }).catch((error: unknown) => {
       if (this.#isEnding) return;
@@ -186,7 +186,7 @@ export class Assignments<Key, Value> {
       state: this.membership.lastEpoch === 0 ? 'starting' : state,
       problems: problems.concat(
         waitProblems('unavailable', this.membership.joining, ports.clock),
-        missingTopics(this.#settings.topics, metadata.view),
+        missingTopicProblems(this.#settings.topics, metadata.view),
         this.#offsetProblems(),
       ),
     };
@@ -196,7 +196,7 @@ export class Assignments<Key, Value> {
     const [cause, why] = this.offsets.isUnstable
       ? (['transaction', 'an open transaction may still change the committed offset'] as const)
       : (['unavailable', 'the cluster has not told the committed offset'] as const);
-    return [...this.#beginning].flatMap(([ownerships, sinceMs]) => {
+    return [...this.#awaitingOffsets].flatMap(([ownerships, sinceMs]) => {
       const first = ownerships.find(({ isOpen }) => isOpen);
       if (first === undefined) return [];
       const { topic, partition, name } = first;
@@ -280,7 +280,7 @@ export class Assignments<Key, Value> {
     if (open.length === 0) return;
     this.#beginOrFail(
       open,
-      this.#untilAnswered(open, () => this.offsets.fetch(open)),
+      this.#retryUntilAnswered(open, () => this.offsets.fetch(open)),
     );
   }
 
@@ -313,7 +313,7 @@ export class Assignments<Key, Value> {
     const endMs = this.#deps.ports.clock.monotonicMs() + timeoutMs;
     try {
       await this.#finish(ownerships, 'the consumer was closed', timeoutMs);
-      await this.#isDone(this.#givingUp, endMs);
+      await this.#isDone(this.#revoking, endMs);
     } catch (error) {
       this.#deps.ports.logger.error('onRevoked failed', { group, why: messageOf(error) });
     }
@@ -339,7 +339,7 @@ export class Assignments<Key, Value> {
       this.#ownerships.set(reader, ownership);
       return ownership;
     });
-    const committed = this.#untilAnswered(ownerships, () => this.offsets.fetch(ownerships));
+    const committed = this.#retryUntilAnswered(ownerships, () => this.offsets.fetch(ownerships));
     committed.catch(() => undefined);
     await this.callbacks.tell(
       'onAssigned',
@@ -353,14 +353,14 @@ export class Assignments<Key, Value> {
     ownerships: readonly Ownership[],
     committed: Promise<readonly CommittedOffset[]>,
   ): void {
-    this.#beginning.set(ownerships, this.#deps.ports.clock.monotonicMs());
+    this.#awaitingOffsets.set(ownerships, this.#deps.ports.clock.monotonicMs());
     this.#begin(ownerships, committed)
       .catch((error: unknown) => {
         if (ownerships.some(({ isOpen }) => isOpen)) {
-          this.#events.onFailed(callError('starting to read new partitions', error));
+          this.#events.onFailed(toRelevoError('starting to read new partitions', error));
         }
       })
-      .finally(() => this.#beginning.delete(ownerships));
+      .finally(() => this.#awaitingOffsets.delete(ownerships));
   }
 
   /**
@@ -370,16 +370,16 @@ export class Assignments<Key, Value> {
   async keepStart(reader: PartitionReader, offset: number): Promise<void> {
     const ownership = this.#ownerships.get(reader);
     if (ownership === undefined) return;
-    this.#starts.push({ ownership, offset });
-    this.#keeping ??= this.#keepStarts();
-    await this.#keeping;
+    this.#uncommittedStarts.push({ ownership, offset });
+    this.#committingStarts ??= this.#commitStartOffsets();
+    await this.#committingStarts;
   }
 
-  async #keepStarts(): Promise<void> {
+  async #commitStartOffsets(): Promise<void> {
     // Wait for running commits, so that all start offsets found meanwhile share one commit.
     await this.offsets.settled();
-    const starts = this.#starts.splice(0);
-    this.#keeping = undefined;
+    const starts = this.#uncommittedStarts.splice(0);
+    this.#committingStarts = undefined;
     const ownerships = starts.map(({ ownership }) => ownership);
     const commit = (): Promise<void> => {
       // Skip revoked and lost partitions: their next owner decides where they start.
@@ -394,15 +394,15 @@ export class Assignments<Key, Value> {
       );
     };
     try {
-      await this.#untilAnswered(ownerships, commit);
+      await this.#retryUntilAnswered(ownerships, commit);
     } catch (error) {
       // Ignore a deleted topic: its partitions get revoked, and the other offsets were committed.
-      if (!isGone(error)) throw error;
+      if (!isTopicDeletedError(error)) throw error;
     }
     for (const { ownership, offset } of starts) ownership.committed ??= { offset, leaderEpoch: -1 };
   }
 
-  async #untilAnswered<Answer>(
+  async #retryUntilAnswered<Answer>(
     ownerships: readonly Ownership[],
     call: () => Promise<Answer>,
   ): Promise<Answer> {
@@ -410,9 +410,9 @@ export class Assignments<Key, Value> {
       try {
         return await call();
       } catch (error) {
-        const failure = callError('the offsets of new partitions', error);
+        const failure = toRelevoError('the offsets of new partitions', error);
         const isOpen = ownerships.some((ownership) => ownership.isOpen);
-        if (!isOpen || !(failure.retriable || isFenced(failure))) throw failure;
+        if (!isOpen || !(failure.retriable || isMemberFencedError(failure))) throw failure;
         // A fenced member retries too, until its next heartbeat marks the partitions as lost.
         await sleepUnlessAborted(this.#deps.ports.timers, FETCH_AGAIN_MS);
       }
@@ -470,13 +470,13 @@ export class Assignments<Key, Value> {
   /** Where to start without a committed offset. For partitions created after joining, `latest` means `earliest`. */
   #startOf({ topic, topicId, partition }: GroupPartition): StartPosition {
     const from = this.#settings.starts?.get(topic) ?? this.#settings.reading.from;
-    const isNew = partition >= (this.#countsAtStart.get(topicId) ?? 0);
+    const isNew = partition >= (this.#partitionCountsAtJoin.get(topicId) ?? 0);
     return from === 'latest' && isNew ? 'earliest' : from;
   }
 
   // ------------------------------------------------------------------------------------------ give up
 
-  async #giveUp(partitions: readonly GroupPartition[], reason: string): Promise<void> {
+  async #revoke(partitions: readonly GroupPartition[], reason: string): Promise<void> {
     const wanted = new Set(partitions.map((each) => partitionName(each.topicId, each.partition)));
     const ownerships = this.ownerships.filter(({ topicId, partition }) =>
       wanted.has(partitionName(topicId, partition)),
@@ -493,8 +493,8 @@ export class Assignments<Key, Value> {
     }
     for (const ownership of ownerships) ownership.isClosing = true;
     this.#partitions.remove(ownerships.map(({ reader }) => reader));
-    this.#givingUp = this.#finish(ownerships, reason, this.#revocationMs);
-    await this.#givingUp;
+    this.#revoking = this.#finish(ownerships, reason, this.#revocationMs);
+    await this.#revoking;
     for (const ownership of ownerships) {
       // Mark it as lost, in case the revocation timed out and a record is still being processed.
       ownership.isLost = true;
@@ -518,7 +518,7 @@ export class Assignments<Key, Value> {
       const busy = this.busy().filter(({ ownership }) => ownerships.includes(ownership));
       logger.warn('processing takes too long: giving up the partitions', {
         partitions,
-        records: busy.slice(0, RECORDS_LOGGED_MAX).map(busyText),
+        records: busy.slice(0, RECORDS_LOGGED_MAX).map(busyRecordsText),
         timeoutMs,
       });
       for (const ownership of ownerships) ownership.abort();
@@ -571,7 +571,7 @@ export class Assignments<Key, Value> {
     } catch (error) {
       const partitions = ownerships.map(({ name }) => name);
       const why = messageOf(error);
-      const level = isGone(error) ? 'debug' : 'warn';
+      const level = isTopicDeletedError(error) ? 'debug' : 'warn';
       logger[level]('could not commit, so some records will be processed again', {
         partitions,
         why,
@@ -594,7 +594,7 @@ export class Assignments<Key, Value> {
     this.#deps.ports.logger.warn('partitions lost', { group, partitions, code, why: reason });
     this.callbacks
       .tell('onLost', this.#listeners.onLost, { ...this.#changeOf(ownerships, reason), code })
-      .catch((error: unknown) => this.#events.onFailed(callError('onLost', error)));
+      .catch((error: unknown) => this.#events.onFailed(toRelevoError('onLost', error)));
   }
 
   // --------------------------------------------------------------------------------------------- tools
@@ -630,7 +630,7 @@ export class Assignments<Key, Value> {
       this.commit()
         .catch((error: unknown) => {
           const { group } = this.#settings;
-          const level = isGone(error) ? 'debug' : 'warn';
+          const level = isTopicDeletedError(error) ? 'debug' : 'warn';
           logger[level]('could not commit, trying again', { group, why: messageOf(error) });
         })
         .finally(() => this.#commitLater());

@@ -9,7 +9,7 @@ import { ERRORS } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { Channel, MessageStream, Method, TimerHandle } from '@relevo/base/ports';
 import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
-import { Renewals } from '@relevo/client-core/group/renewals';
+import { HeartbeatBatcher } from '@relevo/client-core/group/renewals';
 import type { RenewedMember } from '@relevo/client-core/group/renewals';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { GroupsService, memberResponse } from '@relevo/rpc/gen/client/groups';
@@ -21,13 +21,13 @@ import type {
 } from '@relevo/rpc/gen/client/groups';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import type { Connections } from '@relevo/client-connection/connections';
-import { callError } from '@relevo/client-connection/errors';
+import { toRelevoError } from '@relevo/client-connection/errors';
 import { deferred } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
 import type { RelevoError } from '@relevo/client-connection/errors';
 import type { Metadata } from '@relevo/client-connection/metadata';
 import type { CloseDeadline } from '../close-deadline.ts';
-import { coordinatorIn } from './coordinator.ts';
+import { findCoordinatorInMetadata } from './coordinator.ts';
 import type { Coordinator } from './coordinator.ts';
 
 export interface LinkDeps {
@@ -62,7 +62,7 @@ const REPORT_MS = 5_000;
 const REPORT_AGAIN_MS = 30_000;
 
 /** For each connection, combines the routine heartbeats of all group members that use it into one request. */
-const RENEWALS = new WeakMap<Channel, Renewals<GroupHeartbeatResponse>>();
+const RENEWALS = new WeakMap<Channel, HeartbeatBatcher<GroupHeartbeatResponse>>();
 
 export class CoordinatorLink {
   readonly #group: string;
@@ -70,7 +70,7 @@ export class CoordinatorLink {
   readonly #events: LinkEvents;
   readonly #answers = new Map<number, AnswerHandler>();
   #stream: MessageStream<MemberRequest> | undefined;
-  #renewals: Renewals<GroupHeartbeatResponse> | undefined;
+  #heartbeatBatcher: HeartbeatBatcher<GroupHeartbeatResponse> | undefined;
   /** Resolves when the next stream to the coordinator is opened. */
   #nextStream: Deferred<void> | undefined;
   #coordinator: Coordinator | undefined;
@@ -143,7 +143,7 @@ export class CoordinatorLink {
   renew(member: RenewedMember, onAnswer: AnswerHandler): void {
     const correlationId = this.#nextId++;
     this.#answers.set(correlationId, onAnswer);
-    this.#renewals?.add({
+    this.#heartbeatBatcher?.add({
       member,
       carry: (members, onAnswers) => {
         // Do not send the queued heartbeats if our stream has ended meanwhile, because the
@@ -201,14 +201,14 @@ export class CoordinatorLink {
   #connect(): void {
     if (this.#isClosed || this.#stream !== undefined || this.#retryTimer !== undefined) return;
     const { view } = this.#deps.metadata;
-    const found = coordinatorIn(view, this.#group);
+    const found = findCoordinatorInMetadata(view, this.#group);
     if (found !== undefined) this.#open(found);
-    else if (view.topic(GROUPS_TOPIC) === undefined) void this.#search();
+    else if (view.topic(GROUPS_TOPIC) === undefined) void this.#findCoordinator();
     else this.#retryLater('the partition with the state of the group has no leader');
   }
 
   /** Sends FindCoordinator to any broker. That also creates the internal topic for group state, if it is missing. */
-  async #search(): Promise<void> {
+  async #findCoordinator(): Promise<void> {
     if (this.#isSearching) return;
     this.#isSearching = true;
     const { metadata } = this.#deps;
@@ -220,7 +220,7 @@ export class CoordinatorLink {
       await metadata.anyBroker.call(GroupsService.findCoordinator, request, options);
       await metadata.waitForTopic(GROUPS_TOPIC, options);
     } catch (error) {
-      failure = callError(what, error);
+      failure = toRelevoError(what, error);
     }
     this.#isSearching = false;
     if (this.#isClosed) return;
@@ -235,19 +235,19 @@ export class CoordinatorLink {
     const channel = this.#deps.connections.channel(coordinator.address);
     const stream: MessageStream<MemberRequest> = channel.open(GroupsService.member, {
       onMessage: (answer) => {
-        if (this.#stream === stream) this.#onAnswer(answer);
+        if (this.#stream === stream) this.#onResponse(answer);
       },
       onEnd: (error) => this.#onEnd(stream, error),
     });
     this.#stream = stream;
-    this.#renewals = RENEWALS.get(channel) ?? new Renewals(this.#deps.ports.timers);
-    RENEWALS.set(channel, this.#renewals);
+    this.#heartbeatBatcher = RENEWALS.get(channel) ?? new HeartbeatBatcher(this.#deps.ports.timers);
+    RENEWALS.set(channel, this.#heartbeatBatcher);
     this.#events.onOpened();
     this.#nextStream?.resolve();
     this.#nextStream = undefined;
   }
 
-  #onAnswer(answer: MemberResponse): void {
+  #onResponse(answer: MemberResponse): void {
     this.#deps.connections.answers++;
     if (answer.correlationId === 0) {
       this.#events.onNotice();
@@ -271,7 +271,7 @@ export class CoordinatorLink {
     this.#events.onEnded(isByBroker ? 'ended by the coordinator' : 'cut');
     this.#forgetAnswers();
     if (code !== undefined && !isRevocation && !ERRORS[code].retriable) {
-      this.#events.onFailed(callError(`group "${this.#group}"`, error));
+      this.#events.onFailed(toRelevoError(`group "${this.#group}"`, error));
       return;
     }
     this.#deps.metadata.refresh();
@@ -288,7 +288,7 @@ export class CoordinatorLink {
     if (this.#isClosed) return;
     const { view } = this.#deps.metadata;
     if (view.topic(GROUPS_TOPIC) === undefined) this.reopen('the cluster was replaced');
-    const found = coordinatorIn(view, this.#group);
+    const found = findCoordinatorInMetadata(view, this.#group);
     const before = this.#coordinator;
     if (found === undefined || found.address === before?.address) return;
     if (before !== undefined && !this.#tried.has(found.address)) this.#events.onNewCoordinator();

@@ -12,7 +12,7 @@ export interface Coordinator {
 }
 
 /** Finds the coordinator of a group or transactional id in the metadata. Returns undefined if it is unknown. */
-export function coordinatorIn(
+export function findCoordinatorInMetadata(
   view: ClusterView,
   key: string,
   stateTopic: string = GROUPS_TOPIC,

@@ -19,7 +19,7 @@ interface OwnPartition {
 /** The number of formerly owned partitions to remember. Beyond it, the oldest entry is dropped. */
 const PARTITIONS_MAX = 10_000;
 
-export class EarlierRecords {
+export class FormerAssignments {
   /** For each formerly owned partition, by name, the range of offsets that were returned to the application. */
   readonly #ranges = new Map<string, OffsetRange>();
 

@@ -8,7 +8,7 @@
  */
 import { uuidFromBytes } from '@relevo/base/ids';
 import { RelevoError, abortedError, closedError } from '@relevo/client-connection/errors';
-import { invalid } from '@relevo/client-connection/options';
+import { invalidArgument } from '@relevo/client-connection/options';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import { deferred, onAbort } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
@@ -23,12 +23,12 @@ import type { AssignedPartition, Ownership } from './ownership.ts';
 import { checkOffsets, groupSettings } from './group-options.ts';
 import type { GroupConsumerOptions, GroupSettings } from './group-options.ts';
 import { GroupStream } from './group-stream.ts';
-import { LastReturned } from './last-returned.ts';
+import { LastReturnedRecords } from './last-returned.ts';
 import { OffsetSnapshot } from './offset-snapshot.ts';
 import type { GroupOffset } from './offsets.ts';
 import { runSettings } from './run-options.ts';
 import type { RunOptions } from './run-options.ts';
-import { Runner } from './runner.ts';
+import { HandlerRunner } from './runner.ts';
 import type { BusyRecords } from './slow-records.ts';
 
 /** A consumer's member id and member epoch in its group. */
@@ -55,17 +55,17 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   readonly #partitions: PartitionSet<Key, Value>;
   readonly #assignments: Assignments<Key, Value>;
   /** The records that each iterator has returned last. */
-  readonly #lastReturned = new Set<LastReturned>();
+  readonly #lastReturned = new Set<LastReturnedRecords>();
   readonly #stopFollowing: () => void;
   #starting: Promise<void> | undefined;
-  #runner: Runner<Key, Value> | undefined;
+  #runner: HandlerRunner<Key, Value> | undefined;
   #running: Deferred<void> | undefined;
   #closing: Promise<void> | undefined;
   readonly #closed = deferred<void>();
   /** Whether `close` has resolved early, because a for-await loop was still processing a record. */
   #isClosingLate = false;
   /** The time (monotonic ms) at which to warn if the application still has not started to iterate or called `run`. */
-  #unreadAtMs: number | undefined;
+  #unreadWarningAtMs: number | undefined;
 
   /** Made by `Relevo.consumer`. */
   constructor(
@@ -85,7 +85,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
         this.#runner && this.#assignments.ownershipOf(reader).progress.untilFinished(),
       handlers: () => this.#handlers(),
       onFailed: (error) => this.#fail(error),
-      onNoStart: (readers, error) => this.#onNoStart(readers, error),
+      onNoStart: (readers, error) => this.#onStartLookupFailed(readers, error),
     });
     const memberId = `${deps.clientId}-${uuidFromBytes(deps.ports.random.bytes(16))}`;
     this.#assignments = new Assignments(
@@ -96,10 +96,10 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
       {
         onRenewed: (slow) => {
           this.#partitions.serve();
-          this.#runner?.review(slow);
+          this.#runner?.markHangingRecords(slow);
           this.#warnIfUnread();
         },
-        busy: () => this.#busy(),
+        busy: () => this.#recordsInProgress(),
         reported: () => deps.activityOf?.(this) ?? this.#assignments.activity(),
         onFailed: (error) => this.#fail(error),
       },
@@ -118,12 +118,12 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
    * record does not count, so the group gets it again. Leaving the loop closes the consumer.
    */
   [Symbol.asyncIterator](): AsyncIterableIterator<ConsumedRecord<Key, Value>> {
-    return this.#records(new LastReturned());
+    return this.#records(new LastReturnedRecords());
   }
 
   /** Returns the records of one batch at a time. They count as processed when the next batch is asked for. */
   batches(): AsyncIterableIterator<ConsumedRecord<Key, Value>[]> {
-    const last = new LastReturned();
+    const last = new LastReturnedRecords();
     return this.#iterate(last, () => {
       let first: PartitionReader | undefined;
       const records = this.#partitions.takeBatch((record, reader) => {
@@ -145,7 +145,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
    * handled it. To prevent that, set `autoCommit: false` and call `commit` yourself.
    */
   stream(): RecordStream<ConsumedRecord<Key, Value>> {
-    const last = new LastReturned();
+    const last = new LastReturnedRecords();
     return new GroupStream(this.#records(last), () => {
       // Called for its side effect: it marks the partitions as lost if the session has expired.
       this.#assignments.membership.mayRead();
@@ -170,7 +170,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     this.#assignments.slowRecords.hasTimeout ||= settings.timeoutMs !== undefined;
     this.#assignments.slowRecords.call = 'handler';
     if (settings.by === 'partition') this.#assignments.forbidDraining();
-    this.#runner = new Runner(settings, this.#deps, {
+    this.#runner = new HandlerRunner(settings, this.#deps, {
       group: this.group,
       closed: this.closed,
       slowRecords: this.#assignments.slowRecords,
@@ -180,7 +180,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
       onFailed: (error) => this.#fail(error),
     });
     void this.#joined().catch(() => undefined);
-    this.#runner.pump();
+    this.#runner.startHandlers();
     return this.#running.promise;
   }
 
@@ -229,7 +229,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     try {
       checkedOffset(to.offset);
       checkedEpoch(to.leaderEpoch);
-      const ownership = this.#own(to);
+      const ownership = this.#requireOwnership(to);
       ownership.restart();
       this.#partitions.moveTo(ownership.reader, to.offset, to.leaderEpoch);
       return Promise.resolve();
@@ -292,7 +292,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   /** For `producer.transaction`: the offsets that `commit()` would commit now. Throws INVALID_ARGUMENT. */
   static offsetsOfLoops(consumer: unknown): OffsetSnapshot {
     if (!(consumer instanceof GroupConsumer))
-      throw invalid('consumer', 'a consumer of a group', consumer);
+      throw invalidArgument('consumer', 'a consumer of a group', consumer);
     if (consumer.#settings.autoCommit || consumer.#runner !== undefined) {
       const message =
         'the consumer of a transaction needs autoCommit: false, and a loop instead of run; for handlers, use relevo.processor';
@@ -384,9 +384,9 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   #warnIfUnread(): void {
     if (this.#runner !== undefined || this.#lastReturned.size > 0) return;
     const { clock, logger } = this.#deps.ports;
-    this.#unreadAtMs ??= clock.monotonicMs() + UNREAD_MS;
-    if (clock.monotonicMs() < this.#unreadAtMs) return;
-    this.#unreadAtMs = Infinity;
+    this.#unreadWarningAtMs ??= clock.monotonicMs() + UNREAD_MS;
+    if (clock.monotonicMs() < this.#unreadWarningAtMs) return;
+    this.#unreadWarningAtMs = Infinity;
     logger.warn(
       'a consumer was started, but nobody reads it: read or close it, because it keeps partitions from its group',
       { group: this.group, member: this.member.id },
@@ -398,17 +398,19 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     return [...this.#lastReturned].some(({ isBusy }) => isBusy);
   }
 
-  #busy(): BusyRecords[] {
+  #recordsInProgress(): BusyRecords[] {
     return [this.#runner, ...this.#lastReturned].flatMap((each) => each?.busy() ?? []);
   }
 
   #handlers(): HandlerState {
-    const troubles = this.#runner?.troubles() ?? [];
+    const troubles = this.#runner?.problemRecords() ?? [];
     const state = this.#assignments.slowRecords.stateOf(this.#assignments.busy(), troubles);
-    const inProgress = this.#busy().flatMap(({ ownership, offset, lastOffset, count }) => {
-      const { topic, partition, isLost } = ownership;
-      return isLost ? [] : { topic, partition, records: count ?? lastOffset - offset + 1 };
-    });
+    const inProgress = this.#recordsInProgress().flatMap(
+      ({ ownership, offset, lastOffset, count }) => {
+        const { topic, partition, isLost } = ownership;
+        return isLost ? [] : { topic, partition, records: count ?? lastOffset - offset + 1 };
+      },
+    );
     const oldestMs = troubles.reduce<number | undefined>(
       (most, { forMs }) => Math.max(most ?? 0, forMs),
       state.oldestMs,
@@ -427,7 +429,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     await this.#assignments.join();
   }
 
-  #records(last: LastReturned): AsyncIterableIterator<ConsumedRecord<Key, Value>> {
+  #records(last: LastReturnedRecords): AsyncIterableIterator<ConsumedRecord<Key, Value>> {
     const track = (record: ConsumedRecord<Key, Value>, reader: PartitionReader): typeof record => {
       last.add(this.#assignments.ownershipOf(reader), record.offset);
       return record;
@@ -435,7 +437,10 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     return this.#iterate(last, () => this.#partitions.take(track));
   }
 
-  #iterate<Item>(last: LastReturned, take: () => Item | undefined): AsyncIterableIterator<Item> {
+  #iterate<Item>(
+    last: LastReturnedRecords,
+    take: () => Item | undefined,
+  ): AsyncIterableIterator<Item> {
     const isLate = this.#closing !== undefined;
     this.#lastReturned.add(last);
     const next = (): Promise<IteratorResult<Item, undefined>> => {
@@ -462,7 +467,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
   }
 
   /** Handles a failed lookup of start offsets. Deleted topics are no error: the coordinator revokes them. */
-  #onNoStart(readers: readonly PartitionReader[], error: RelevoError): void {
+  #onStartLookupFailed(readers: readonly PartitionReader[], error: RelevoError): void {
     const { view } = this.#deps.metadata;
     const others = readers.filter(({ topicId }) => view.topicById(topicId) !== undefined);
     if (others.length === readers.length) this.#fail(error);
@@ -483,7 +488,7 @@ export class GroupConsumer<Key = DefaultData, Value = DefaultData> implements As
     else this.#runner?.resume();
   }
 
-  #own(wanted: TopicPartition): Ownership {
+  #requireOwnership(wanted: TopicPartition): Ownership {
     const ownership = this.#assignments.find(wanted);
     if (ownership !== undefined) return ownership;
     throw notAssigned(wanted);

@@ -2,19 +2,19 @@
 import { RelevoError } from '@relevo/client-connection/errors';
 import {
   checkFunction,
-  checkNames,
-  flag,
-  invalid,
-  list,
-  oneOf,
-  text,
-  wholeWithin,
+  checkOptionNames,
+  checkedBoolean,
+  invalidArgument,
+  checkedArray,
+  checkedChoice,
+  checkedString,
+  checkedInteger,
 } from '@relevo/client-connection/options';
-import type { NamesOf } from '@relevo/client-connection/options';
+import type { OptionNames } from '@relevo/client-connection/options';
 import type { RelevoErrorCode } from '@relevo/client-connection/errors';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import {
-  READING_NAMES,
+  READING_OPTION_NAMES,
   checkedEpoch,
   checkedOffset,
   readingSettings,
@@ -121,10 +121,10 @@ export interface GroupSettings {
 
 const HOUR_MS = 3_600_000;
 
-const NAMES: NamesOf<GroupConsumerOptions<never, never>> = {
+const NAMES: OptionNames<GroupConsumerOptions<never, never>> = {
   group: true,
   topics: true,
-  ...READING_NAMES,
+  ...READING_OPTION_NAMES,
   autoCommit: true,
   autoCommitIntervalMs: true,
   instanceId: true,
@@ -134,7 +134,7 @@ const NAMES: NamesOf<GroupConsumerOptions<never, never>> = {
   onRevoked: true,
   onLost: true,
 };
-const OFFSET_NAMES: NamesOf<GroupOffset> = {
+const OFFSET_NAMES: OptionNames<GroupOffset> = {
   topic: true,
   partition: true,
   offset: true,
@@ -151,15 +151,15 @@ export function groupSettings<Key, Value>(
       'a consumer of a group needs topics, not partitions: the group assigns the partitions';
     throw new RelevoError('INVALID_ARGUMENT', message);
   }
-  checkNames('consumer of a group', options, NAMES);
-  const group = text('group', options.group);
-  const topics = list('topics', options.topics);
+  checkOptionNames('consumer of a group', options, NAMES);
+  const group = checkedString('group', options.group);
+  const topics = checkedArray('topics', options.topics);
   if (topics.length === 0) {
     throw new RelevoError('INVALID_ARGUMENT', 'a consumer of a group needs at least one topic');
   }
   const patterns = topics.filter((topic) => topic instanceof RegExp);
   const names = topics.flatMap((topic) =>
-    topic instanceof RegExp ? [] : [text('a topic', topic)],
+    topic instanceof RegExp ? [] : [checkedString('a topic', topic)],
   );
   const reads = (topic: string): boolean =>
     names.includes(topic) ||
@@ -174,11 +174,11 @@ export function groupSettings<Key, Value>(
     group,
     topics: [...new Set(names)],
     topicPattern: patternOf(patterns),
-    autoCommit: flag('autoCommit', autoCommit),
-    autoCommitIntervalMs: wholeWithin('autoCommitIntervalMs', autoCommitIntervalMs, 10, HOUR_MS),
-    instanceId: instanceId === undefined ? undefined : text('instanceId', instanceId),
-    assignor: oneOf('assignor', assignor, ['uniform', 'range']),
-    rebalanceTimeoutMs: wholeWithin('rebalanceTimeoutMs', rebalanceTimeoutMs, 1_000, HOUR_MS),
+    autoCommit: checkedBoolean('autoCommit', autoCommit),
+    autoCommitIntervalMs: checkedInteger('autoCommitIntervalMs', autoCommitIntervalMs, 10, HOUR_MS),
+    instanceId: instanceId === undefined ? undefined : checkedString('instanceId', instanceId),
+    assignor: checkedChoice('assignor', assignor, ['uniform', 'range']),
+    rebalanceTimeoutMs: checkedInteger('rebalanceTimeoutMs', rebalanceTimeoutMs, 1_000, HOUR_MS),
     reading: readingSettings({ ...options, onOutOfRange, onTruncation }, reads),
     reads,
   };
@@ -195,23 +195,27 @@ function patternOf(patterns: readonly RegExp[]): string {
 
 function flagsOf(pattern: RegExp): string {
   if (/^i?u?$/.test(pattern.flags)) return pattern.flags;
-  throw invalid('a topic pattern', 'a regular expression without flags, or with i', pattern);
+  throw invalidArgument(
+    'a topic pattern',
+    'a regular expression without flags, or with i',
+    pattern,
+  );
 }
 
 /** Validates the offsets that the application passes to `commit`. Throws INVALID_ARGUMENT. */
 export function checkOffsets(offsets: readonly GroupOffset[]): void {
-  for (const each of list('offsets', offsets)) {
+  for (const each of checkedArray('offsets', offsets)) {
     if (typeof each === 'object' && each !== null && 'value' in each) {
       const message = `commit takes the next offset to read, not a record: { topic, partition, offset: record.offset + 1 }`;
       throw new RelevoError('INVALID_ARGUMENT', message);
     }
-    checkNames('committed offset', each, OFFSET_NAMES);
-    text('topic', each.topic);
-    wholeWithin('partition', each.partition, 0, 2 ** 31 - 1);
+    checkOptionNames('committed offset', each, OFFSET_NAMES);
+    checkedString('topic', each.topic);
+    checkedInteger('partition', each.partition, 0, 2 ** 31 - 1);
     checkedOffset(each.offset);
     checkedEpoch(each.leaderEpoch);
     if (each.metadata !== undefined && typeof each.metadata !== 'string') {
-      throw invalid('metadata', 'a string', each.metadata);
+      throw invalidArgument('metadata', 'a string', each.metadata);
     }
   }
 }

@@ -9,9 +9,9 @@ import { partitionName } from '@relevo/base/ids';
 import { GroupsService } from '@relevo/rpc/gen/client/groups';
 import type { CommittedOffset } from '@relevo/rpc/gen/client/groups';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
-import { callError, isRetriable } from '@relevo/client-connection/errors';
+import { toRelevoError, isRetriable } from '@relevo/client-connection/errors';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
-import { poll } from '@relevo/client-connection/waiting';
+import { pollUntilDone } from '@relevo/client-connection/waiting';
 import type { PartitionSet } from '../consumer/partition-set.ts';
 import type { CoordinatorLink } from './coordinator-link.ts';
 
@@ -30,13 +30,13 @@ export async function untilGroupStarted(group: string, deps: GroupStartDeps): Pr
   const { ports, link, partitions } = deps;
   const readerOf = ({ topic, partition }: TopicPartition) => partitions.find(topic, partition);
   let giveUpMs: number | undefined;
-  await poll(ports, {}, async () => {
+  await pollUntilDone(ports, {}, async () => {
     const unknown = deps.atEnd().filter((each) => readerOf(each)?.position === undefined);
     if (unknown.length === 0) return undefined;
     partitions.checkNotEnded();
-    const offsets = await offsetsOfGroup(link, group).catch((error: unknown) => {
+    const offsets = await fetchGroupOffsets(link, group).catch((error: unknown) => {
       partitions.checkNotEnded();
-      if (!isRetriable(error)) throw callError(`starting group "${group}"`, error);
+      if (!isRetriable(error)) throw toRelevoError(`starting group "${group}"`, error);
     });
     if (offsets === undefined) return 'no coordinator';
     const committed = new Set(offsets.map(nameOf));
@@ -54,7 +54,7 @@ export async function untilGroupStarted(group: string, deps: GroupStartDeps): Pr
 }
 
 /** The committed offsets of the whole group, without waiting for open transactions. Rejects with an RpcError. */
-export async function offsetsOfGroup(
+export async function fetchGroupOffsets(
   link: CoordinatorLink,
   group: string,
 ): Promise<readonly CommittedOffset[]> {

@@ -12,7 +12,7 @@ interface Returned {
  * The records that a consumer's iterator returned last. They are marked as processed when the
  * application requests the next ones, but not if its loop exits by `break` or an error.
  */
-export class LastReturned {
+export class LastReturnedRecords {
   /** The records that the iterator returned last. `commit` uses them to check if their partition has been lost. */
   #items: Returned[] = [];
   #isOver = false;

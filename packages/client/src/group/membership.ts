@@ -8,7 +8,7 @@ import type { GroupPartition, MemberFacts } from '@relevo/client-core/group/memb
 import type { ReaderReport } from '@relevo/domain/reader-report';
 import { groupHeartbeat } from '@relevo/rpc/gen/client/groups';
 import type { GroupHeartbeatResponse, MemberResponse } from '@relevo/rpc/gen/client/groups';
-import { RelevoError, brokerError, callError } from '@relevo/client-connection/errors';
+import { RelevoError, brokerError, toRelevoError } from '@relevo/client-connection/errors';
 import type { RelevoErrorCode } from '@relevo/client-connection/errors';
 import { deferred, isDoneBefore } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
@@ -30,7 +30,7 @@ export interface MembershipEvents {
   onLost(loss: Loss): void;
   /** Called when a heartbeat has confirmed the membership, so the consumer may return records (again). */
   onRenewed(): void;
-  /** Returns the report for the next heartbeat, if one is due. See `Reporter.next`. */
+  /** Returns the report for the next heartbeat, if one is due. See `HealthReporter.next`. */
   nextReport(mayBeLost: boolean): ReaderReport | undefined;
   /** The consumer cannot be a member of the group. */
   onFailed(error: RelevoError): void;
@@ -72,9 +72,9 @@ export class Membership {
   #timer: TimerHandle | undefined;
   #nextMs = 0;
   /** When the in-flight heartbeat was sent, in monotonic ms; undefined if none is in flight. */
-  #askedMs: number | undefined;
-  #mustAsk = false;
-  #mustTellAll = true;
+  #heartbeatSentMs: number | undefined;
+  #mustHeartbeat = false;
+  #needsFullHeartbeat = true;
   #round = 0;
   #isStepping = false;
   #lastEpoch = 0;
@@ -95,11 +95,11 @@ export class Membership {
     this.#link = new CoordinatorLink(facts.group, deps, {
       onOpened: () => this.#onOpened(),
       onEnded: (how) => {
-        if (how === 'cut') this.#state.lease.cut();
+        if (how === 'cut') this.#state.lease.shortenAfterDisconnect();
         this.#schedule();
       },
       onNewCoordinator: () => this.#state.lease.movedToNewCoordinator(),
-      onNotice: () => this.#ask(),
+      onNotice: () => this.#heartbeatSoon(),
       onFailed: (error) => this.#fail(error),
     });
   }
@@ -138,10 +138,10 @@ export class Membership {
   /** Whether records may be returned to the application. If the group session has expired, this triggers `onLost`. */
   mayRead(): boolean {
     if (this.#isOver || !this.#state.isMember) return false;
-    const state = this.#state.lease.at(this.#now());
+    const state = this.#state.lease.stateAt(this.#now());
     if (state === 'held') return true;
-    if (state === 'over') this.#loseByTime();
-    else this.#ask();
+    if (state === 'over') this.#onLeaseExpired();
+    else this.#heartbeatSoon();
     return false;
   }
 
@@ -160,7 +160,7 @@ export class Membership {
       const timer = timers.after(this.#deps.connections.allowing(LEAVE_TIMEOUT_MS), () =>
         this.#leaving?.resolve(),
       );
-      this.#sayGoodbye();
+      this.#sendLeaveHeartbeat();
       await isDoneBefore(this.#deps.deadline?.passed, this.#leaving.promise);
       timer.cancel();
     }
@@ -168,7 +168,7 @@ export class Membership {
   }
 
   /** Sends the heartbeat that leaves the group. If no stream is open, `onOpened` calls this again. */
-  #sayGoodbye(): void {
+  #sendLeaveHeartbeat(): void {
     if (!this.#link.isOpen) return;
     const value = groupHeartbeat(this.#state.leave());
     this.#link.send({ case: 'heartbeat', value }, (answer) => {
@@ -176,32 +176,32 @@ export class Membership {
       if (code === undefined) return;
       if (code === 'NOT_COORDINATOR') this.#link.reopen('another broker coordinates the group');
       else if (!ERRORS[code].retriable) this.#leaving?.resolve();
-      else this.#deps.ports.timers.after(INTERVAL_MIN_MS, () => this.#sayGoodbye());
+      else this.#deps.ports.timers.after(INTERVAL_MIN_MS, () => this.#sendLeaveHeartbeat());
     });
   }
 
   /** Sends a heartbeat soon. If `isRoutine` (it reports no change), it may be batched with those of other members. */
-  #ask(isRoutine = false): void {
+  #heartbeatSoon(isRoutine = false): void {
     if (this.#isOver) return;
-    if (!this.#link.isOpen || this.#askedMs !== undefined) {
-      this.#mustAsk = true;
+    if (!this.#link.isOpen || this.#heartbeatSentMs !== undefined) {
+      this.#mustHeartbeat = true;
       return;
     }
-    this.#mustAsk = false;
+    this.#mustHeartbeat = false;
     const sentMs = this.#now();
     const round = this.#round;
-    this.#askedMs = sentMs;
-    const report = this.#events.nextReport(this.#mustTellAll);
-    const value = groupHeartbeat({ ...this.#state.heartbeat(this.#mustTellAll), report });
-    this.#mustTellAll = false;
-    this.#nextMs = this.#nextBeatMs(sentMs);
+    this.#heartbeatSentMs = sentMs;
+    const report = this.#events.nextReport(this.#needsFullHeartbeat);
+    const value = groupHeartbeat({ ...this.#state.heartbeat(this.#needsFullHeartbeat), report });
+    this.#needsFullHeartbeat = false;
+    this.#nextMs = this.#nextHeartbeatMs(sentMs);
     const isRenewal = isRoutine && value.owned === undefined && report === undefined;
     const onAnswer = (answer: MemberResponse | undefined): void => {
-      this.#askedMs = undefined;
-      if (isRenewal && answer === undefined) this.#mustAsk = true;
-      if (answer !== undefined && !this.#isOver) this.#onAnswer(answer, sentMs, round);
+      this.#heartbeatSentMs = undefined;
+      if (isRenewal && answer === undefined) this.#mustHeartbeat = true;
+      if (answer !== undefined && !this.#isOver) this.#onResponse(answer, sentMs, round);
       this.#schedule();
-      if (this.#mustAsk) this.#ask();
+      if (this.#mustHeartbeat) this.#heartbeatSoon();
     };
     if (isRenewal) this.#link.renew(value, onAnswer);
     else this.#link.send({ case: 'heartbeat', value }, onAnswer);
@@ -209,22 +209,22 @@ export class Membership {
   }
 
   #onOpened(): void {
-    if (this.#leaving !== undefined) this.#sayGoodbye();
-    this.#mustTellAll = true;
-    this.#ask();
+    if (this.#leaving !== undefined) this.#sendLeaveHeartbeat();
+    this.#needsFullHeartbeat = true;
+    this.#heartbeatSoon();
   }
 
-  #onAnswer(answer: MemberResponse, sentMs: number, round: number): void {
+  #onResponse(answer: MemberResponse, sentMs: number, round: number): void {
     const code = errorCodeOf(answer.error);
     if (code === 'NONE' && answer.heartbeat !== undefined) {
       this.#link.succeeded();
       if (round === this.#round) this.#onAccepted(answer.heartbeat, sentMs);
-      else this.#mustAsk = true;
+      else this.#mustHeartbeat = true;
       return;
     }
     // The heartbeat was rejected, so the next one must carry the member's full state, not just
     // changes.
-    this.#mustTellAll = true;
+    this.#needsFullHeartbeat = true;
     const { group } = this.#state.facts;
     const error = brokerError(`group "${group}"`, answer.error, answer.message);
     const wasJoining = round === this.#round && !this.#state.isMember;
@@ -239,14 +239,14 @@ export class Membership {
     this.joining = undefined;
     const { heartbeatIntervalMs } = answer;
     this.#intervalMs = Math.min(INTERVAL_MAX_MS, Math.max(INTERVAL_MIN_MS, heartbeatIntervalMs));
-    this.#nextMs = this.#nextBeatMs(sentMs);
-    this.#state.answered({ ...answer, heartbeatIntervalMs: this.#intervalMs }, sentMs);
+    this.#nextMs = this.#nextHeartbeatMs(sentMs);
+    this.#state.applyResponse({ ...answer, heartbeatIntervalMs: this.#intervalMs }, sentMs);
     this.#lastEpoch = answer.memberEpoch;
     if (answer.reason !== '') this.#reason = answer.reason;
-    if (this.#state.lease.at(this.#now()) === 'unsure') this.#mustAsk = true;
+    if (this.#state.lease.stateAt(this.#now()) === 'unsure') this.#mustHeartbeat = true;
     else this.#events.onRenewed();
-    void this.#takeSteps();
-    if (this.#state.hasNews) this.#mustAsk = true;
+    void this.#reconcileAssignment();
+    if (this.#state.hasUnreportedChanges) this.#mustHeartbeat = true;
   }
 
   #onRefused(code: ErrorCode, error: RelevoError): void {
@@ -284,7 +284,7 @@ export class Membership {
   }
 
   /** Gives up revoked partitions, then takes new ones, until the member owns what the coordinator has assigned. */
-  async #takeSteps(): Promise<void> {
+  async #reconcileAssignment(): Promise<void> {
     if (this.#isStepping) return;
     this.#isStepping = true;
     try {
@@ -297,13 +297,13 @@ export class Membership {
           await this.#events.onGivenUp(partitions, this.#reason);
           if (round !== this.#round) continue;
         }
-        this.#state.did(step);
-        this.#ask();
+        this.#state.completeStep(step);
+        this.#heartbeatSoon();
         if (kind === 'take') await this.#events.onTaken(partitions, this.#reason);
       }
       if (this.#state.isMember) this.#joined.resolve();
     } catch (error) {
-      this.#fail(callError(`group "${this.#state.facts.group}"`, error));
+      this.#fail(toRelevoError(`group "${this.#state.facts.group}"`, error));
     } finally {
       this.#isStepping = false;
     }
@@ -315,7 +315,7 @@ export class Membership {
    * Returns when the next heartbeat is due. That is a multiple of the interval, so that all members
    * in this process are due together, and can share one request.
    */
-  #nextBeatMs(sentMs: number): number {
+  #nextHeartbeatMs(sentMs: number): number {
     return (Math.floor(sentMs / this.#intervalMs) + 1) * this.#intervalMs;
   }
 
@@ -325,33 +325,34 @@ export class Membership {
     const nowMs = this.#now();
     // Wake up at least once per heartbeat interval, to notice when the process was blocked.
     let atMs = nowMs + this.#intervalMs;
-    if (this.#link.isOpen && this.#askedMs === undefined) atMs = Math.min(atMs, this.#nextMs);
+    if (this.#link.isOpen && this.#heartbeatSentMs === undefined)
+      atMs = Math.min(atMs, this.#nextMs);
     if (this.#state.isMember) atMs = Math.min(atMs, this.#state.lease.endMs);
     atMs = Math.max(atMs, nowMs);
-    this.#state.lease.awake(nowMs, atMs);
+    this.#state.lease.noteTimerFired(nowMs, atMs);
     this.#timer = this.#deps.ports.timers.after(atMs - nowMs, () => this.#onTimer());
   }
 
   #onTimer(): void {
     const nowMs = this.#now();
-    if (this.#state.isMember && this.#state.lease.at(nowMs) === 'over') this.#loseByTime();
-    if (this.#askedMs !== undefined && nowMs - this.#askedMs >= this.#intervalMs) {
+    if (this.#state.isMember && this.#state.lease.stateAt(nowMs) === 'over') this.#onLeaseExpired();
+    if (this.#heartbeatSentMs !== undefined && nowMs - this.#heartbeatSentMs >= this.#intervalMs) {
       this.#deps.metadata.refresh();
       const isStuck =
-        nowMs - this.#askedMs >= this.#deps.connections.allowing(JOIN_TIMEOUT_MS) &&
+        nowMs - this.#heartbeatSentMs >= this.#deps.connections.allowing(JOIN_TIMEOUT_MS) &&
         !this.#state.isMember;
       if (isStuck) this.#link.reopen('the coordinator does not answer');
     }
-    if (this.#askedMs === undefined && (this.#mustAsk || nowMs >= this.#nextMs)) {
-      this.#ask(!this.#mustAsk);
+    if (this.#heartbeatSentMs === undefined && (this.#mustHeartbeat || nowMs >= this.#nextMs)) {
+      this.#heartbeatSoon(!this.#mustHeartbeat);
     }
     this.#schedule();
   }
 
-  #loseByTime(): void {
+  #onLeaseExpired(): void {
     const reason = 'the coordinator of the group did not answer in time';
     this.#lose({ code: 'TIMED_OUT', reason });
-    this.#ask();
+    this.#heartbeatSoon();
   }
 
   #lose(loss: Loss): void {
@@ -359,7 +360,7 @@ export class Membership {
     this.#round++;
     this.#state.lose();
     this.joining = { sinceMs: this.#now(), why: loss.reason };
-    this.#mustAsk = true;
+    this.#mustHeartbeat = true;
     this.#events.onLost(loss);
   }
 

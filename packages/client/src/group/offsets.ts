@@ -5,9 +5,18 @@ import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import { GroupsService, committedOffset } from '@relevo/rpc/gen/client/groups';
 import type { CommittedOffset, MemberResponse } from '@relevo/rpc/gen/client/groups';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
-import { RelevoError, brokerError, callError, isRetriable } from '@relevo/client-connection/errors';
+import {
+  RelevoError,
+  brokerError,
+  toRelevoError,
+  isRetriable,
+} from '@relevo/client-connection/errors';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
-import { bounded, deferred, sleepUnlessAborted } from '@relevo/client-connection/waiting';
+import {
+  withTimeoutAndSignal,
+  deferred,
+  sleepUnlessAborted,
+} from '@relevo/client-connection/waiting';
 import { assignmentOf } from '@relevo/client-core/group/member-state';
 import type { GroupPartition } from '@relevo/client-core/group/member-state';
 import type { Membership } from './membership.ts';
@@ -41,7 +50,7 @@ export class GroupOffsets {
   readonly #ports: ClientPorts;
   readonly #membership: Membership;
   /** The latest commit. Commits run one at a time, so that a retry cannot overwrite a newer offset. */
-  #last: Promise<void> = Promise.resolve();
+  #lastCommit: Promise<void> = Promise.resolve();
 
   constructor(group: string, ports: ClientPorts, membership: Membership) {
     this.#group = group;
@@ -57,25 +66,25 @@ export class GroupOffsets {
     // Read the member epoch before queueing behind earlier commits. If a partition is revoked in
     // the meantime, the old epoch makes the coordinator reject this commit.
     const { round, epoch } = this.#membership;
-    const done = this.#last.then(async () => {
+    const done = this.#lastCommit.then(async () => {
       let gone: RelevoError | undefined;
       for (let at = 0; at < offsets.length; at += OFFSETS_PER_REQUEST_MAX) {
         try {
           await this.#commit(offsets.slice(at, at + OFFSETS_PER_REQUEST_MAX), round, epoch);
         } catch (error) {
-          if (!(error instanceof RelevoError && isGone(error))) throw error;
+          if (!(error instanceof RelevoError && isTopicDeletedError(error))) throw error;
           gone ??= error;
         }
       }
       if (gone !== undefined) throw gone;
     });
-    this.#last = done.catch(() => undefined);
+    this.#lastCommit = done.catch(() => undefined);
     return done;
   }
 
   /** Resolves when all commits started so far have succeeded or failed. */
   settled(): Promise<void> {
-    return this.#last;
+    return this.#lastCommit;
   }
 
   /** Partitions without a committed offset are missing. Waits while a transaction may still change an offset (KIP-447). */
@@ -91,7 +100,7 @@ export class GroupOffsets {
         this.isUnstable = false;
         return offsets;
       } catch (error) {
-        this.isUnstable = callError(what, error).code === 'UNSTABLE_OFFSET_COMMIT';
+        this.isUnstable = toRelevoError(what, error).code === 'UNSTABLE_OFFSET_COMMIT';
         throw error;
       }
     });
@@ -136,7 +145,7 @@ export class GroupOffsets {
       else answered.reject(unreachable(this.#group));
     });
     const onTimeout = (): RelevoError => unreachable(this.#group);
-    return bounded(answered, { timers: this.#ports.timers, timeoutMs, onTimeout });
+    return withTimeoutAndSignal(answered, { timers: this.#ports.timers, timeoutMs, onTimeout });
   }
 
   async #retrying<Result>(
@@ -156,8 +165,9 @@ export class GroupOffsets {
       try {
         return await call(Math.max(1, endMs - clock.monotonicMs()));
       } catch (error) {
-        const failure = callError(what, error);
-        const isHopeful = !isGone(failure) && (failure.retriable || isRetriable(error));
+        const failure = toRelevoError(what, error);
+        const isHopeful =
+          !isTopicDeletedError(failure) && (failure.retriable || isRetriable(error));
         const waitMs = backoffMs(FAILOVER_RETRY, refusals++, random);
         if (!isHopeful || clock.monotonicMs() + waitMs >= endMs) throw failure;
         const { link } = this.#membership;
@@ -180,9 +190,9 @@ const unreachable = (group: string): RelevoError =>
   });
 
 /** Whether an error means that the partition's topic was deleted. */
-export const isGone = (error: unknown): boolean =>
+export const isTopicDeletedError = (error: unknown): boolean =>
   error instanceof RelevoError && error.code === 'UNKNOWN_TOPIC_OR_PARTITION';
 
 /** The coordinator does not accept this member any more. */
-export const isFenced = ({ code }: RelevoError): boolean =>
+export const isMemberFencedError = ({ code }: RelevoError): boolean =>
   code === 'FENCED_MEMBER_EPOCH' || code === 'UNKNOWN_MEMBER_ID' || code === 'GROUP_ID_NOT_FOUND';

@@ -48,11 +48,11 @@ export class Ownership implements AssignedPartition {
   readonly progress: Progress = new Progress();
   #firstReturned = Infinity;
   /** The highest read position that the partition had reached before any seek or rewind. */
-  #highest = 0;
+  #highestPosition = 0;
   /** The highest offset that a handler of `run` has received since the last seek or rewind, or -1. */
   #highestStarted = -1;
   #isDraining = false;
-  #atWork = 0;
+  #inProgressCount = 0;
   #idle: Deferred<void> | undefined;
   readonly #abort = new AbortController();
 
@@ -93,7 +93,7 @@ export class Ownership implements AssignedPartition {
 
   /** Starts draining, if handlers have left a gap below a finished record, or still may. Returns whether it did. */
   startDraining(): boolean {
-    const mayHaveGap = this.#atWork > 0 || this.progress.finishedAheadCount > 0;
+    const mayHaveGap = this.#inProgressCount > 0 || this.progress.finishedAheadCount > 0;
     const mayHandle = !this.reader.isPaused && !this.signal.aborted;
     this.#isDraining = this.#highestStarted >= 0 && mayHaveGap && mayHandle;
     return this.#isDraining;
@@ -102,7 +102,7 @@ export class Ownership implements AssignedPartition {
   /** Ends draining for good. It must not restart, because waiting records are dropped from now on. */
   stopDraining(): void {
     this.#isDraining = false;
-    if (this.#atWork === 0) this.#idle?.resolve();
+    if (this.#inProgressCount === 0) this.#idle?.resolve();
   }
 
   /** The signal for this partition's handlers. It is aborted if they must stop, as when the partition is lost. */
@@ -116,7 +116,7 @@ export class Ownership implements AssignedPartition {
 
   /** The range of offsets that were returned to the application; undefined if none were. */
   get returned(): OffsetRange | undefined {
-    const to = Math.max(this.#highest, this.reader.position ?? 0);
+    const to = Math.max(this.#highestPosition, this.reader.position ?? 0);
     return this.#firstReturned < to ? { from: this.#firstReturned, to } : undefined;
   }
 
@@ -134,7 +134,7 @@ export class Ownership implements AssignedPartition {
 
   /** Stops tracking the unfinished records. Call it before a seek or rewind changes the read position. */
   restart(): void {
-    this.#highest = Math.max(this.#highest, this.reader.position ?? 0);
+    this.#highestPosition = Math.max(this.#highestPosition, this.reader.position ?? 0);
     this.committedByHand = 0;
     this.progress.drop();
     this.#highestStarted = -1;
@@ -153,17 +153,17 @@ export class Ownership implements AssignedPartition {
 
   /** Marks the partition as in use by the application. A revocation waits for the matching `leave`. */
   enter(): void {
-    this.#atWork++;
+    this.#inProgressCount++;
   }
 
   leave(): void {
-    this.#atWork--;
-    if (this.#atWork > 0) return;
+    this.#inProgressCount--;
+    if (this.#inProgressCount > 0) return;
     if (!this.#isDraining || this.progress.finishedAheadCount === 0) this.stopDraining();
   }
 
   get isIdle(): boolean {
-    return this.#atWork === 0 && !this.#isDraining;
+    return this.#inProgressCount === 0 && !this.#isDraining;
   }
 
   /** Resolves when no record of this partition is being processed any more, or when the partition is lost. */

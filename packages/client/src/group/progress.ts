@@ -30,7 +30,7 @@ export interface Reached {
 
 export class Progress {
   /** The records passed to the application, in offset order, starting with the oldest unfinished one. */
-  readonly #open = new Fifo<OpenRecords>();
+  readonly #unfinished = new Fifo<OpenRecords>();
   /** The memory used by the records that were read but cannot be committed yet. */
   bytes = 0;
   stuckCount = 0;
@@ -39,16 +39,16 @@ export class Progress {
 
   /** The oldest unfinished records. Nothing after them can be committed yet. */
   get first(): OpenRecords | undefined {
-    return this.#open.peek();
+    return this.#unfinished.peek();
   }
 
   get openCount(): number {
-    return this.#open.size;
+    return this.#unfinished.size;
   }
 
   /** How many finished records cannot be committed yet, because an earlier one is unfinished. */
   get finishedAheadCount(): number {
-    return this.#open.size - this.unfinishedCount;
+    return this.#unfinished.size - this.unfinishedCount;
   }
 
   open(offset: number, epochBefore: number): OpenRecords {
@@ -60,14 +60,14 @@ export class Progress {
       bytes: 0,
       isDropped: false,
     };
-    this.#open.push(records);
+    this.#unfinished.push(records);
     this.unfinishedCount++;
     return records;
   }
 
   /** Counts `bytes` as memory used by the newest records, until they and all earlier ones are processed. */
   addBytes(bytes: number): void {
-    const last = this.#open.last();
+    const last = this.#unfinished.last();
     if (last === undefined) return;
     last.bytes += bytes;
     this.bytes += bytes;
@@ -84,8 +84,9 @@ export class Progress {
     if (records.isStuck) this.stuckCount--;
     this.unfinishedCount--;
     records.isFinished = true;
-    while (this.#open.peek()?.isFinished === true) this.bytes -= this.#open.shift()?.bytes ?? 0;
-    if (this.#open.size === 0) this.#allFinished?.resolve();
+    while (this.#unfinished.peek()?.isFinished === true)
+      this.bytes -= this.#unfinished.shift()?.bytes ?? 0;
+    if (this.#unfinished.size === 0) this.#allFinished?.resolve();
   }
 
   /**
@@ -93,12 +94,12 @@ export class Progress {
    * there are none. A second call replaces the first call's promise, which then never resolves.
    */
   untilFinished(): Promise<void> | undefined {
-    return this.#open.size === 0 ? undefined : (this.#allFinished = deferred()).promise;
+    return this.#unfinished.size === 0 ? undefined : (this.#allFinished = deferred()).promise;
   }
 
   /** Marks all tracked records as dropped, so that no handler starts on them, and resets the counters. */
   drop(): void {
-    for (const records of this.#open.clear()) records.isDropped = true;
+    for (const records of this.#unfinished.clear()) records.isDropped = true;
     this.bytes = 0;
     this.stuckCount = 0;
     this.unfinishedCount = 0;
@@ -106,7 +107,7 @@ export class Progress {
 
   /** Returns the offset to commit: that of the oldest unfinished record, or the read `position` if there is none. */
   reached(position: Reached): Reached {
-    const first = this.#open.peek();
+    const first = this.#unfinished.peek();
     if (first === undefined) return position;
     return { offset: first.offset, leaderEpoch: first.epochBefore };
   }

@@ -63,16 +63,16 @@ export class ReadAhead {
   }
 
   /** Resumes a partition that hit its read-ahead limit, once it is down to half of that. Returns true if resumed. */
-  review(ownership: Ownership): boolean {
+  resumeIfBelowLimit(ownership: Ownership): boolean {
     this.#bytes = undefined;
     const { reader } = ownership;
     if (!reader.isHeld) return false;
     reader.isHeld = ownership.openCount > this.#limitOf(ownership) / 2;
-    this.#warnOfHolder(ownership);
+    this.#warnOfBlockingRecord(ownership);
     return !reader.isHeld;
   }
 
-  troubles(): HandlerTrouble[] {
+  blockingRecords(): HandlerTrouble[] {
     return this.#deps.ownerships().flatMap(({ topic, partition, reader, progress: { first } }) => {
       const sinceMs = first && this.#holdingMs.get(first);
       if (first === undefined || sinceMs === undefined) return [];
@@ -91,7 +91,7 @@ export class ReadAhead {
     return wanted === this.#recordsMin || this.hasMemory ? wanted : this.#recordsMin;
   }
 
-  #warnOfHolder({ topic, partition, reader, progress }: Ownership): void {
+  #warnOfBlockingRecord({ topic, partition, reader, progress }: Ownership): void {
     const { first } = progress;
     if (!this.#mayOvertake || !reader.isHeld || first?.isStuck !== true) return;
     if (this.#holdingMs.has(first)) return;
@@ -107,7 +107,7 @@ export class ReadAhead {
   }
 }
 
-export function memoryOf({
+export function recordMemoryBytes({
   key,
   value,
   headers,

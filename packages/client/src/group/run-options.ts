@@ -1,11 +1,16 @@
 /** Options of `run`, and their checks. */
 import type { RetryPolicy } from '@relevo/base/retry';
 import { RelevoError } from '@relevo/client-connection/errors';
-import { checkNames, invalid, oneOf, wholeWithin } from '@relevo/client-connection/options';
-import type { NamesOf } from '@relevo/client-connection/options';
+import {
+  checkOptionNames,
+  invalidArgument,
+  checkedChoice,
+  checkedInteger,
+} from '@relevo/client-connection/options';
+import type { OptionNames } from '@relevo/client-connection/options';
 import type { ConsumedRecord } from '../consumer/consumer-options.ts';
 import { checkDeadLetterTopic } from '../consumer/consumer-options.ts';
-import { HANDLING_NAMES, checkHandling } from '../handlers/handling-options.ts';
+import { HANDLING_OPTION_NAMES, checkHandlingOptions } from '../handlers/handling-options.ts';
 import type {
   HandlerContext,
   HandlingOptions,
@@ -57,28 +62,28 @@ export interface RunSettings<Key, Value> {
 
 const HOUR_MS = 3_600_000;
 const MIB = 1024 * 1024;
-export const GROUP_HANDLING_NAMES: NamesOf<GroupHandlingOptions> = {
-  ...HANDLING_NAMES,
+export const GROUP_HANDLING_OPTION_NAMES: OptionNames<GroupHandlingOptions> = {
+  ...HANDLING_OPTION_NAMES,
   aheadBytes: true,
 };
-const NAMES: NamesOf<RecordRunOptions<never, never> & BatchRunOptions<never, never>> = {
+const NAMES: OptionNames<RecordRunOptions<never, never> & BatchRunOptions<never, never>> = {
   handler: true,
   batchHandler: true,
   batchRecords: true,
-  ...GROUP_HANDLING_NAMES,
+  ...GROUP_HANDLING_OPTION_NAMES,
 };
 
 /** Validates the `retry` option and fills in defaults. Throws INVALID_ARGUMENT. */
 export function retrySettings(
   retry: RetryOptions,
 ): Pick<RunSettings<never, never>, 'attempts' | 'backoff'> {
-  checkHandling({ retry });
+  checkHandlingOptions({ retry });
   const { attempts = 5, initialMs = 100, maxMs = 10_000 } = retry;
   return {
-    attempts: wholeWithin('retry.attempts', attempts, 1, 1_000_000),
+    attempts: checkedInteger('retry.attempts', attempts, 1, 1_000_000),
     backoff: {
-      initialMs: wholeWithin('retry.initialMs', initialMs, 0, HOUR_MS),
-      maxMs: wholeWithin('retry.maxMs', maxMs, 0, HOUR_MS),
+      initialMs: checkedInteger('retry.initialMs', initialMs, 0, HOUR_MS),
+      maxMs: checkedInteger('retry.maxMs', maxMs, 0, HOUR_MS),
       jitter: retry.jitter,
     },
   };
@@ -89,15 +94,15 @@ export function runSettings<Key, Value>(
   options: RunOptions<Key, Value>,
   reads: (topic: string) => boolean,
 ): RunSettings<Key, Value> {
-  checkNames('run', options, NAMES);
-  checkHandling(options);
+  checkOptionNames('run', options, NAMES);
+  checkHandlingOptions(options);
   const { concurrency = 1, by = 'partition', retry = {}, deadLetterTopic } = options;
   if (deadLetterTopic !== undefined) checkDeadLetterTopic(deadLetterTopic, reads);
   return {
     concurrency,
     timeoutMs: options.timeoutMs,
-    aheadBytes: wholeWithin('aheadBytes', options.aheadBytes ?? 64 * MIB, 1, 4096 * MIB),
-    by: oneOf('by', by, ['partition', 'key', 'none']),
+    aheadBytes: checkedInteger('aheadBytes', options.aheadBytes ?? 64 * MIB, 1, 4096 * MIB),
+    by: checkedChoice('by', by, ['partition', 'key', 'none']),
     ...retrySettings(retry),
     deadLetterTopic,
     ...handlingOf(options),
@@ -113,15 +118,15 @@ function handlingOf<Key, Value>(
     }
     const { batchHandler, batchRecords = 100 } = options;
     if (typeof batchHandler !== 'function') {
-      throw invalid('batchHandler', 'a function', batchHandler);
+      throw invalidArgument('batchHandler', 'a function', batchHandler);
     }
     return {
       handle: batchHandler,
-      batchRecords: wholeWithin('batchRecords', batchRecords, 1, 10_000),
+      batchRecords: checkedInteger('batchRecords', batchRecords, 1, 10_000),
     };
   }
   const { handler } = options;
-  if (typeof handler !== 'function') throw invalid('handler', 'a function', handler);
+  if (typeof handler !== 'function') throw invalidArgument('handler', 'a function', handler);
   if ('batchRecords' in options) {
     throw new RelevoError('INVALID_ARGUMENT', 'batchRecords needs a batchHandler');
   }

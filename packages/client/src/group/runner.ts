@@ -11,31 +11,35 @@ import { Fifo } from '@relevo/base/fifo';
 import { backoffMs } from '@relevo/base/retry';
 import { messageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
-import { RelevoError, callError } from '@relevo/client-connection/errors';
+import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import type { ConsumedRecord } from '../consumer/consumer-options.ts';
-import { DEAD_LETTER, DeadLetters, lookForDeadLetterTopic } from '../consumer/dead-letters.ts';
+import {
+  DEAD_LETTER_CALL,
+  DeadLetterWriter,
+  warnIfNoDeadLetterTopic,
+} from '../consumer/dead-letters.ts';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { PartitionSet, PartitionSetDeps } from '../consumer/partition-set.ts';
-import { ErrorStacks } from '../handlers/error-stacks.ts';
+import { StackDeduplicator } from '../handlers/error-stacks.ts';
 import type { HandlerTrouble } from '../handlers/handler-state.ts';
-import { withTimeout } from '../handlers/timeout.ts';
+import { withHandlerTimeout } from '../handlers/timeout.ts';
 import { isUnrecoverable } from '../handlers/unrecoverable-error.ts';
-import { errorKind, withProblem } from '../health/failures.ts';
+import { errorKind, withHealthProblem } from '../health/failures.ts';
 import type { Ownership } from './ownership.ts';
-import { Lanes } from './lanes.ts';
-import type { Work } from './lanes.ts';
+import { LaneScheduler } from './lanes.ts';
+import type { LaneWork } from './lanes.ts';
 import type { OpenRecords } from './progress.ts';
-import { ReadAhead, memoryOf } from './read-ahead.ts';
+import { ReadAhead, recordMemoryBytes } from './read-ahead.ts';
 import type { RunSettings } from './run-options.ts';
 import type { BusyRecords, SlowRecords } from './slow-records.ts';
 
-export interface RunnerHost<Key, Value> {
+export interface HandlerRunnerHost<Key, Value> {
   readonly group: string;
   readonly closed: Promise<void>;
   readonly slowRecords: SlowRecords;
   readonly partitions: PartitionSet<Key, Value>;
   ownershipOf(reader: PartitionReader): Ownership;
-  /** Whether handlers may start. When this turns true again, the consumer must call `Runner.pump`. */
+  /** Whether handlers may start. When this turns true again, the consumer must call `HandlerRunner.startHandlers`. */
   mayRead(): boolean;
   /** The consumer cannot go on. */
   onFailed(error: RelevoError): void;
@@ -52,7 +56,7 @@ interface Task<Key, Value> {
 }
 
 interface Job<Key, Value> {
-  readonly work: Work<Task<Key, Value>>;
+  readonly work: LaneWork<Task<Key, Value>>;
   /** How many times the handler has been called for these records. */
   attempts: number;
   /** Whether the handler has failed for these records before their partition began to drain. */
@@ -70,20 +74,20 @@ interface Failure<Key, Value> {
 /** A retry is logged as a warning after this many failures of a record, and for a new kind of error. */
 const FAILURES_BEFORE_WARNING = 5;
 
-export class Runner<Key, Value> {
+export class HandlerRunner<Key, Value> {
   readonly #settings: RunSettings<Key, Value>;
   readonly #handle: RunSettings<Key, Value>['handle'];
   readonly #deps: PartitionSetDeps;
-  readonly #host: RunnerHost<Key, Value>;
-  readonly #letters: DeadLetters;
-  readonly #stacks = new ErrorStacks();
-  readonly #lanes = new Lanes<Task<Key, Value>>();
+  readonly #host: HandlerRunnerHost<Key, Value>;
+  readonly #deadLetters: DeadLetterWriter;
+  readonly #stacks = new StackDeduplicator();
+  readonly #lanes = new LaneScheduler<Task<Key, Value>>();
   /** Handler calls that are ready to run, because their retry backoff has ended or their partition was resumed. */
-  readonly #again = new Fifo<Job<Key, Value>>();
+  readonly #dueRetries = new Fifo<Job<Key, Value>>();
   /** The postponed handler calls of each paused partition. */
   readonly #paused = new Map<Ownership, Job<Key, Value>[]>();
   readonly #timers = new Set<TimerHandle>();
-  readonly #ahead: ReadAhead;
+  readonly #readAhead: ReadAhead;
   readonly #failing = new Map<Job<Key, Value>, Failure<Key, Value>>();
   /** The records of each running handler; undefined marks a free slot. This is faster than a Set. */
   readonly #slots: (readonly Task<Key, Value>[] | undefined)[] = [];
@@ -95,28 +99,28 @@ export class Runner<Key, Value> {
   constructor(
     settings: RunSettings<Key, Value>,
     deps: PartitionSetDeps,
-    host: RunnerHost<Key, Value>,
+    host: HandlerRunnerHost<Key, Value>,
   ) {
     const { tracing, ports } = deps;
     this.#settings = settings;
     const limit = { timeoutMs: settings.timeoutMs, timers: ports.timers, closed: host.closed };
-    const handle = withTimeout(settings.handle, limit);
+    const handle = withHandlerTimeout(settings.handle, limit);
     this.#handle =
       tracing === undefined
         ? handle
         : (records, context) => tracing.handle(host.group, records, () => handle(records, context));
     this.#deps = deps;
     this.#host = host;
-    this.#letters = new DeadLetters(deps);
+    this.#deadLetters = new DeadLetterWriter(deps);
     const ownerships = (): Ownership[] => this.#ownerships();
-    this.#ahead = new ReadAhead(settings, { ...ports, group: host.group, ownerships });
+    this.#readAhead = new ReadAhead(settings, { ...ports, group: host.group, ownerships });
     if (settings.deadLetterTopic === undefined) return;
     host.partitions.buryInvalidRecords(settings.deadLetterTopic, host.group);
-    lookForDeadLetterTopic(settings.deadLetterTopic, deps);
+    warnIfNoDeadLetterTopic(settings.deadLetterTopic, deps);
   }
 
   /** Starts handlers for waiting records, up to the concurrency limit. Call it whenever one may have become ready. */
-  pump(): void {
+  startHandlers(): void {
     while (!this.#isOver && this.#running < this.#settings.concurrency && this.#host.mayRead()) {
       const job = this.#next();
       if (job === undefined) {
@@ -128,17 +132,17 @@ export class Runner<Key, Value> {
   }
 
   /** Marks the `slow` records as hanging. That lifts the read-ahead limit, so that other keys can be processed. */
-  review(slow: ReadonlySet<object>): void {
+  markHangingRecords(slow: ReadonlySet<object>): void {
     for (const tasks of this.#slots) {
       if (tasks?.[0] !== undefined && slow.has(tasks[0].record)) this.#markStuck(tasks);
     }
     for (const ownership of this.#ownerships()) this.#release(ownership);
-    this.pump();
+    this.startHandlers();
   }
 
   /** Lists the records that block their partitions or are being retried, for health reports. */
-  troubles(): HandlerTrouble[] {
-    const troubles = this.#ahead.troubles();
+  problemRecords(): HandlerTrouble[] {
+    const troubles = this.#readAhead.blockingRecords();
     for (const { task, sinceMs, ...failure } of this.#failing.values()) {
       if (!isWanted(task) || task.ownership.reader.isPaused) continue;
       const { topic, partition, offset } = task.record;
@@ -153,9 +157,9 @@ export class Runner<Key, Value> {
     for (const [ownership, jobs] of this.#paused) {
       if (ownership.isOpen && ownership.reader.isPaused) continue;
       this.#paused.delete(ownership);
-      for (const job of jobs) this.#again.push(job);
+      for (const job of jobs) this.#dueRetries.push(job);
     }
-    this.pump();
+    this.startHandlers();
   }
 
   /** Returns the records of all running handlers, even those whose partition the consumer has lost. */
@@ -187,11 +191,11 @@ export class Runner<Key, Value> {
   /** Stops, and closes the dead-letter producer. Call it after the last handler has ended. */
   close(): void {
     this.stop();
-    this.#letters.close();
+    this.#deadLetters.close();
   }
 
   #next(): Job<Key, Value> | undefined {
-    const retried = this.#again.shift();
+    const retried = this.#dueRetries.shift();
     if (retried !== undefined) return retried;
     if (this.#settings.batchRecords > 1 && !this.#fillBatch()) return undefined;
     const work = this.#lanes.next(this.#settings.batchRecords);
@@ -231,16 +235,16 @@ export class Runner<Key, Value> {
         const { headers } = this.#deps.decoderOf === undefined ? record : view;
         return { ownership, open, record, key, value, headers };
       },
-      (reader) => this.#ahead.roomIn(this.#host.ownershipOf(reader)),
+      (reader) => this.#readAhead.roomIn(this.#host.ownershipOf(reader)),
     );
     const [first] = tasks ?? [];
     if (tasks === undefined || first === undefined) return undefined;
     let bytes = 0;
     for (const task of tasks) {
       this.#addToLane(task);
-      bytes += memoryOf(task);
+      bytes += recordMemoryBytes(task);
     }
-    this.#ahead.taken(first.ownership, bytes);
+    this.#readAhead.taken(first.ownership, bytes);
     return tasks.length;
   }
 
@@ -260,7 +264,7 @@ export class Runner<Key, Value> {
     while (
       tasks.size < this.#settings.batchRecords &&
       reader?.isOpen === true &&
-      this.#ahead.hasMemory
+      this.#readAhead.hasMemory
     ) {
       if (reader.hasData && this.#pullBatch() !== undefined) continue;
       if (reader.isDecompressing) return false;
@@ -296,18 +300,21 @@ export class Runner<Key, Value> {
       const failure = await this.#call(tasks, { signal, attempt: job.attempts });
       // An aborted handler may have returned early, so do not mark its records as processed.
       if (signal.aborted) this.#done(job);
-      else if (failure === undefined || (await this.#isBuried(job, tasks, failure.error))) {
+      else if (
+        failure === undefined ||
+        (await this.#retryOrDeadLetter(job, tasks, failure.error))
+      ) {
         for (const task of tasks) ownership.finish(task.open);
         this.#done(job);
         this.#release(ownership);
       }
     } catch (error) {
       this.#done(job);
-      if (!ownership.isLost) this.#host.onFailed(callError(ownership.name, error));
+      if (!ownership.isLost) this.#host.onFailed(toRelevoError(ownership.name, error));
     } finally {
       this.#running--;
       ownership.leave();
-      this.pump();
+      this.startHandlers();
     }
   }
 
@@ -330,7 +337,7 @@ export class Runner<Key, Value> {
   }
 
   /** Handles a handler's error, by retrying or dead-lettering its records. Returns true if they were dead-lettered. */
-  async #isBuried(
+  async #retryOrDeadLetter(
     job: Job<Key, Value>,
     tasks: readonly Task<Key, Value>[],
     error: unknown,
@@ -352,7 +359,7 @@ export class Runner<Key, Value> {
     }
     const facts = { partition: ownership.name, offset: record.offset, attempt: job.attempts };
     const why = messageOf(error);
-    const stack = this.#stacks.firstOf(error);
+    const stack = this.#stacks.stackIfNew(error);
     if (mayRetry) {
       const level = stack || job.attempts === FAILURES_BEFORE_WARNING ? 'warn' : 'debug';
       ports.logger[level]('a handler failed, trying again', { ...facts, why, ...stack });
@@ -367,8 +374,8 @@ export class Runner<Key, Value> {
       const waitMs = backoffMs(backoff, job.attempts - 1, ports.random);
       const timer = ports.timers.after(waitMs, () => {
         this.#timers.delete(timer);
-        this.#again.push(job);
-        this.pump();
+        this.#dueRetries.push(job);
+        this.startHandlers();
       });
       this.#timers.add(timer);
       this.#markStuck(tasks);
@@ -378,7 +385,12 @@ export class Runner<Key, Value> {
     const { topic, partition, offset } = record;
     if (deadLetterTopic === undefined) {
       if (stack) ports.logger.warn('a handler failed for good', { ...facts, why, ...stack });
-      throw withProblem(handlerFailed(facts, error), { call: 'handler', topic, partition, offset });
+      throw withHealthProblem(handlerFailed(facts, error), {
+        call: 'handler',
+        topic,
+        partition,
+        offset,
+      });
     }
     ports.logger.warn('records go to the dead-letter topic', {
       ...facts,
@@ -389,9 +401,9 @@ export class Runner<Key, Value> {
     const handling = { group: this.#host.group, attempts: job.attempts };
     for (const { record: each, key, value, headers } of tasks) {
       const letter = { ...each, key, value, headers, error: why, handling };
-      const written = this.#letters.write(letter, deadLetterTopic);
+      const written = this.#deadLetters.write(letter, deadLetterTopic);
       this.#host.partitions.activity.track(
-        { ...DEAD_LETTER, topic, partition, offset: each.offset },
+        { ...DEAD_LETTER_CALL, topic, partition, offset: each.offset },
         written,
       );
       await written;
@@ -410,7 +422,8 @@ export class Runner<Key, Value> {
   }
 
   #release(ownership: Ownership): void {
-    if (this.#ahead.review(ownership)) this.#host.partitions.release([ownership.reader]);
+    if (this.#readAhead.resumeIfBelowLimit(ownership))
+      this.#host.partitions.release([ownership.reader]);
   }
 
   #ownerships(): Ownership[] {

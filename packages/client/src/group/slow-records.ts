@@ -5,7 +5,7 @@
 import type { Ports } from '@relevo/base/ports';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import type { HandlerState, HandlerTrouble } from '../handlers/handler-state.ts';
-import { SLOW_MS } from '../health/pending-calls.ts';
+import { SLOW_CALL_MS } from '../health/pending-calls.ts';
 import type { Ownership } from './ownership.ts';
 
 /** A record or batch that the application is processing, in a handler or a for-await loop. */
@@ -35,9 +35,9 @@ export class SlowRecords {
     this.#ports = ports;
   }
 
-  /** Warns of records that have been in progress for at least `SLOW_MS`, and returns their ids. */
+  /** Warns of records that have been in progress for at least `SLOW_CALL_MS`, and returns their ids. */
   check(busy: readonly BusyRecords<TopicPartition>[]): ReadonlySet<object> {
-    const slow = busy.filter(({ id }) => this.#busyMs(id) >= SLOW_MS);
+    const slow = busy.filter(({ id }) => this.#busyMs(id) >= SLOW_CALL_MS);
     for (const { id, ownership, offset, lastOffset } of slow) {
       if (this.hasTimeout || this.#logged.has(id)) continue;
       this.#logged.add(id);
@@ -60,7 +60,7 @@ export class SlowRecords {
     const hanging = busy.flatMap(({ id, ownership: { topic, partition }, offset }) => {
       const forMs = this.#busyMs(id);
       oldestMs = Math.max(oldestMs ?? 0, forMs);
-      if (this.hasTimeout || forMs < SLOW_MS) return [];
+      if (this.hasTimeout || forMs < SLOW_CALL_MS) return [];
       return { kind: 'hanging', call, topic, partition, offset, forMs } as const;
     });
     return { running: busy.length, troubles: [...hanging, ...other], oldestMs };
@@ -81,5 +81,5 @@ export class SlowRecords {
   }
 }
 
-export const busyText = ({ ownership: { name }, offset, lastOffset }: BusyRecords): string =>
+export const busyRecordsText = ({ ownership: { name }, offset, lastOffset }: BusyRecords): string =>
   `${name} at ${lastOffset === offset ? `offset ${offset}` : `offsets ${offset} to ${lastOffset}`}`;

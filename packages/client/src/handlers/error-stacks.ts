@@ -4,11 +4,11 @@ import { errorKind } from '../health/failures.ts';
 /** With more kinds than this, all are forgotten, and their stacks are logged again. */
 const KINDS_MAX = 100;
 
-export class ErrorStacks {
+export class StackDeduplicator {
   readonly #seen = new Set<string>();
 
   /** Returns the log field `stack`, unless an error of this class and code has come from the same line before. */
-  firstOf(error: unknown): { readonly stack: string } | undefined {
+  stackIfNew(error: unknown): { readonly stack: string } | undefined {
     // Not `instanceof Error`, which is false for errors of another realm, as under Jest.
     const stack: unknown = Reflect.get(Object(error), 'stack');
     if (typeof stack !== 'string') return undefined;

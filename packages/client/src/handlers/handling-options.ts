@@ -1,6 +1,11 @@
 /** The options of `run` that groups, queues and processors share, and their checks. */
-import { DAY_MS, checkNames, wholeWithin, within } from '@relevo/client-connection/options';
-import type { NamesOf } from '@relevo/client-connection/options';
+import {
+  DAY_MS,
+  checkOptionNames,
+  checkedInteger,
+  checkedNumber,
+} from '@relevo/client-connection/options';
+import type { OptionNames } from '@relevo/client-connection/options';
 
 /** The second argument of a handler. */
 export interface HandlerContext {
@@ -52,14 +57,14 @@ export interface HandlingOptions {
   readonly timeoutMs?: number;
 }
 
-export const HANDLING_NAMES: NamesOf<HandlingOptions> = {
+export const HANDLING_OPTION_NAMES: OptionNames<HandlingOptions> = {
   concurrency: true,
   by: true,
   retry: true,
   deadLetterTopic: true,
   timeoutMs: true,
 };
-const RETRY_NAMES: NamesOf<RetryOptions> = {
+const RETRY_NAMES: OptionNames<RetryOptions> = {
   attempts: true,
   initialMs: true,
   maxMs: true,
@@ -67,9 +72,13 @@ const RETRY_NAMES: NamesOf<RetryOptions> = {
 };
 
 /** Checks the options whose limits are the same for all kinds of readers. Throws INVALID_ARGUMENT. */
-export function checkHandling({ concurrency, retry = {}, timeoutMs }: HandlingOptions): void {
-  checkNames('retry policy', retry, RETRY_NAMES);
-  if (retry.jitter !== undefined) within('retry.jitter', retry.jitter, 0, 1);
-  if (concurrency !== undefined) wholeWithin('concurrency', concurrency, 1, 10_000);
-  if (timeoutMs !== undefined) wholeWithin('timeoutMs', timeoutMs, 1, DAY_MS);
+export function checkHandlingOptions({
+  concurrency,
+  retry = {},
+  timeoutMs,
+}: HandlingOptions): void {
+  checkOptionNames('retry policy', retry, RETRY_NAMES);
+  if (retry.jitter !== undefined) checkedNumber('retry.jitter', retry.jitter, 0, 1);
+  if (concurrency !== undefined) checkedInteger('concurrency', concurrency, 1, 10_000);
+  if (timeoutMs !== undefined) checkedInteger('timeoutMs', timeoutMs, 1, DAY_MS);
 }

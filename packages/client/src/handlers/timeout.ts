@@ -17,7 +17,7 @@ interface TimeLimit {
 const STEPS = 10;
 
 /** Wraps a handler so that each call rejects after `timeoutMs`, even if the handler ignores its abort signal. */
-export function withTimeout<Input, Context extends HandlerContext>(
+export function withHandlerTimeout<Input, Context extends HandlerContext>(
   handler: (input: Input, context: Context) => unknown,
   { timeoutMs, timers, closed }: TimeLimit,
   controllerOf: (input: Input) => AbortController = () => new AbortController(),

@@ -7,7 +7,12 @@ import type { ClusterView } from '@relevo/client-connection/cluster-view';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
 import type { HandlerState, HandlerTrouble } from '../handlers/handler-state.ts';
 import type { Activity, HealthProblem } from './health.ts';
-import { PendingCalls, SLOW_MS, placeText, withWork } from './pending-calls.ts';
+import {
+  PendingCalls,
+  SLOW_CALL_MS,
+  recordLocationText,
+  withUnfinishedWork,
+} from './pending-calls.ts';
 import type { Call } from './pending-calls.ts';
 
 /** Since when an operation has been stalled, in monotonic ms, and why. */
@@ -76,7 +81,9 @@ export class ReadingActivity {
     ];
     const isPaused = active.length === 0 && readers.length > 0;
     const state = next !== undefined || running > 0 ? 'working' : isPaused ? 'paused' : 'idle';
-    const activity = this.#calls.addTo(withWork({ state, problems, inProgress }, oldestMs));
+    const activity = this.#calls.addTo(
+      withUnfinishedWork({ state, problems, inProgress }, oldestMs),
+    );
     const isBusy = running + troubles.length > 0 || !this.#calls.isEmpty;
     const waiting = next && {
       topic: next.topic,
@@ -122,9 +129,9 @@ export class ReadingActivity {
     const sum = readers.reduce((total, { position = 0 }) => total + position, 0);
     if (this.#standstill?.sum !== sum) this.#standstill = { sum, sinceMs: nowMs };
     const forMs = nowMs - this.#standstill.sinceMs;
-    const message = `${placeText(at)}the application does not ask for the next record`;
+    const message = `${recordLocationText(at)}the application does not ask for the next record`;
     const problem = { cause: 'unread', message, forMs, ...at } as const;
-    return withWork(activity, forMs, forMs < SLOW_MS ? [] : [problem]);
+    return withUnfinishedWork(activity, forMs, forMs < SLOW_CALL_MS ? [] : [problem]);
   }
 }
 
@@ -138,12 +145,19 @@ export const waitProblems = (
     : [{ cause, message: wait.why, forMs: clock.monotonicMs() - wait.sinceMs }];
 
 /** Adds work that waits for the cluster, such as a commit, to an activity. */
-export function withWait(activity: Activity, wait: Wait | undefined, clock: Clock): Activity {
+export function withClusterWait(
+  activity: Activity,
+  wait: Wait | undefined,
+  clock: Clock,
+): Activity {
   const problems = waitProblems('unavailable', wait, clock);
-  return withWork(activity, problems[0]?.forMs, problems);
+  return withUnfinishedWork(activity, problems[0]?.forMs, problems);
 }
 
-export const missingTopics = (topics: readonly string[], view: ClusterView): HealthProblem[] =>
+export const missingTopicProblems = (
+  topics: readonly string[],
+  view: ClusterView,
+): HealthProblem[] =>
   topics
     .filter((topic) => view.topic(topic) === undefined)
     .map((topic) => ({
@@ -159,5 +173,5 @@ export function handlerProblem(trouble: HandlerTrouble): HealthProblem {
     failing: `${failures} attempts in a row have failed, the last with ${error}`,
     holding: 'other keys cannot get further ahead of it, see aheadBytes',
   }[kind];
-  return { cause: kind, message: placeText(at) + what, call, ...at };
+  return { cause: kind, message: recordLocationText(at) + what, call, ...at };
 }

@@ -1,6 +1,6 @@
 /** Tracks since when a reader has been trying to commit, across its failed transactions. */
 import type { Clock } from '@relevo/base/ports';
-import { withWait } from './activity.ts';
+import { withClusterWait } from './activity.ts';
 import type { Wait } from './activity.ts';
 import type { Activity } from './health.ts';
 
@@ -38,6 +38,6 @@ export class CommitWait {
   }
 
   addTo(activity: Activity): Activity {
-    return withWait(activity, this.#wait, this.#clock);
+    return withClusterWait(activity, this.#wait, this.#clock);
   }
 }

@@ -4,7 +4,7 @@
  */
 import type { RelevoError } from '@relevo/client-connection/errors';
 import type { HealthProblem } from './health.ts';
-import { placeText } from './pending-calls.ts';
+import { recordLocationText } from './pending-calls.ts';
 
 /** A symbol, because libraries such as streams may bundle their own copy of the SDK. */
 const PROBLEM = Symbol.for('relevo.problem');
@@ -20,16 +20,19 @@ export function errorKind(error: unknown): string {
 }
 
 /** Notes what `health()` reports if this error ends a reader. The first note of an error stays. */
-export function withProblem(error: RelevoError, problem: Partial<HealthProblem>): RelevoError {
+export function withHealthProblem(
+  error: RelevoError,
+  problem: Partial<HealthProblem>,
+): RelevoError {
   Reflect.defineProperty(error, PROBLEM, { value: problem });
   return error;
 }
 
 /** The problem of a reader that `error` has ended. */
-export function stoppedBy(error: RelevoError): HealthProblem {
+export function stoppedReaderProblem(error: RelevoError): HealthProblem {
   const noted: Partial<HealthProblem> = Reflect.get(error, PROBLEM) ?? {};
   const message = IMPERSONAL.test(error.code)
     ? error.message
-    : `${placeText(noted)}it has stopped with ${error.code}`;
+    : `${recordLocationText(noted)}it has stopped with ${error.code}`;
   return { cause: 'stopped', message, ...noted };
 }

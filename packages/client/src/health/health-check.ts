@@ -7,7 +7,7 @@
 import type { Clock } from '@relevo/base/ports';
 import { mainCauseFirst } from '@relevo/base/stall-causes';
 import type { Metadata } from '@relevo/client-connection/metadata';
-import { checkNames, within } from '@relevo/client-connection/options';
+import { checkOptionNames, checkedNumber } from '@relevo/client-connection/options';
 import type { OpenReaders } from '../open-readers.ts';
 import type { Producers } from '../producer/producers.ts';
 import type { Shutdown } from '../shutdown.ts';
@@ -38,13 +38,13 @@ export class HealthCheck {
   }
 
   check(options: HealthOptions): Health {
-    checkNames('call of health', options, { hangingMs: true });
+    checkOptionNames('call of health', options, { hangingMs: true });
     const { hangingMs = HANGING_MS } = options;
     if (hangingMs !== Infinity)
-      within('hangingMs', hangingMs, HANGING_MS_MIN, Number.MAX_SAFE_INTEGER);
+      checkedNumber('hangingMs', hangingMs, HANGING_MS_MIN, Number.MAX_SAFE_INTEGER);
     const { clock, metadata, shutdown } = this.#deps;
     const activities = this.#deps.readers.activities();
-    const readers = activities.map((each) => partOf(each.name, each));
+    const readers = activities.map((each) => partHealthOf(each.name, each));
     const writers = this.#writers();
     const messagesOf = (cause: HealthProblem['cause'], minMs = 0): string[] =>
       [...readers, ...writers].flatMap(({ name, problems }) => {
@@ -73,7 +73,7 @@ export class HealthCheck {
   }
 
   readers(): PartHealth[] {
-    return this.#deps.readers.activities().map((each) => partOf(each.name, each));
+    return this.#deps.readers.activities().map((each) => partHealthOf(each.name, each));
   }
 
   #writers(): PartHealth[] {
@@ -84,13 +84,13 @@ export class HealthCheck {
       byTopic.set(wait.topic, problems);
     }
     return [...byTopic].map(([topic, problems]) =>
-      partOf(`the writers of topic "${topic}"`, { state: 'working', problems }),
+      partHealthOf(`the writers of topic "${topic}"`, { state: 'working', problems }),
     );
   }
 }
 
 /** Turns raw activity into what is reported: problems that have lasted, the main one first. */
-export function partOf(name: string, activity: Activity): PartHealth {
+export function partHealthOf(name: string, activity: Activity): PartHealth {
   const { state, oldestUnfinishedMs } = activity;
   const problems = activity.problems
     .filter(({ forMs = Infinity }) => forMs >= LASTING_MS)

@@ -13,9 +13,9 @@ export interface Call extends Place {
 }
 
 /** A call that takes this long is reported as hanging. It is half the default of `group.stall.ms`. */
-export const SLOW_MS = 30_000;
+export const SLOW_CALL_MS = 30_000;
 
-export const SCHEMA_LOOKUP: Call = { call: 'the lookup of a schema', cause: 'unavailable' };
+export const SCHEMA_LOOKUP_CALL: Call = { call: 'the lookup of a schema', cause: 'unavailable' };
 
 export class PendingCalls {
   readonly #clock: Clock;
@@ -42,7 +42,7 @@ export class PendingCalls {
 
   /** Returns each slow call once, for a warning. */
   takeSlow(): Call[] {
-    const limitMs = this.#clock.monotonicMs() - SLOW_MS;
+    const limitMs = this.#clock.monotonicMs() - SLOW_CALL_MS;
     const slow = [...this.#pending].filter(
       ({ sinceMs, isTaken }) => !isTaken && sinceMs <= limitMs,
     );
@@ -54,13 +54,15 @@ export class PendingCalls {
   addTo(activity: Activity): Activity {
     const nowMs = this.#clock.monotonicMs();
     const calls = [...this.#pending].map(({ at, sinceMs }) => ({ at, forMs: nowMs - sinceMs }));
-    const problems = calls.flatMap(({ at, forMs }) => (forMs < SLOW_MS ? [] : slowCall(at, forMs)));
-    return withWork(activity, calls[0]?.forMs, problems);
+    const problems = calls.flatMap(({ at, forMs }) =>
+      forMs < SLOW_CALL_MS ? [] : slowCallProblem(at, forMs),
+    );
+    return withUnfinishedWork(activity, calls[0]?.forMs, problems);
   }
 }
 
 /** Adds unfinished work of this age, if there is any, and its problems to an activity. */
-export function withWork(
+export function withUnfinishedWork(
   activity: Activity,
   ageMs: number | undefined,
   problems: readonly HealthProblem[] = [],
@@ -75,13 +77,13 @@ export function withWork(
   };
 }
 
-export function slowCall(at: Call, forMs: number): HealthProblem {
-  const message = `${placeText(at)}${at.call} has not returned`;
+export function slowCallProblem(at: Call, forMs: number): HealthProblem {
+  const message = `${recordLocationText(at)}${at.call} has not returned`;
   return { cause: 'hanging', message, forMs, ...at };
 }
 
 /** The start of a problem's message, such as `orders-0 at offset 7: `. It is empty if the partition is unknown. */
-export function placeText({ topic, partition, offset }: Place): string {
+export function recordLocationText({ topic, partition, offset }: Place): string {
   if (topic === undefined || partition === undefined) return '';
   return `${partitionName(topic, partition)}${offset === undefined ? '' : ` at offset ${offset}`}: `;
 }

@@ -5,7 +5,7 @@
 import type { Clock } from '@relevo/base/ports';
 import { boundedReport, isStallCause, problemText } from '@relevo/domain/reader-report';
 import type { ReaderProblem, ReaderReport } from '@relevo/domain/reader-report';
-import { partOf } from './health-check.ts';
+import { partHealthOf } from './health-check.ts';
 import type { Activity, HealthProblem } from './health.ts';
 
 /** The least time between two looks at a member's health, each of which visits all its partitions. */
@@ -27,12 +27,14 @@ export interface ReportSource {
   paused?(): readonly string[];
 }
 
-export class Reporter {
+export class HealthReporter {
   readonly #clock: Clock;
   readonly #source: ReportSource;
   #lookedMs: number;
   /** What the last report said, apart from its times, and since when. Undefined before the first. */
-  #said: { readonly gist: string; readonly sinceMs: number; readonly sentMs: number } | undefined;
+  #lastReport:
+    | { readonly gist: string; readonly sinceMs: number; readonly sentMs: number }
+    | undefined;
 
   constructor(clock: Clock, source: ReportSource) {
     this.#clock = clock;
@@ -43,17 +45,17 @@ export class Reporter {
   /** Returns the report to send now, if any. `mayBeLost` says that the last one may not have arrived. */
   next(mayBeLost: boolean): ReaderReport | undefined {
     const nowMs = this.#clock.monotonicMs();
-    const said = this.#said;
+    const said = this.#lastReport;
     const mustRepeat = mayBeLost && said !== undefined;
     if (!mustRepeat && nowMs - this.#lookedMs < LOOK_EVERY_MS) return undefined;
     this.#lookedMs = nowMs;
-    const report = this.#look();
+    const report = this.#buildReport();
     const gist = gistOf(report);
     const isSame = gist === (said?.gist ?? '');
     const isDue = report !== undefined && nowMs - (said?.sentMs ?? 0) >= REPEAT_MS;
     if (isSame && !isDue && !mustRepeat) return undefined;
     const sinceMs = isSame && said !== undefined ? said.sinceMs : nowMs;
-    this.#said = { gist, sinceMs, sentMs: nowMs };
+    this.#lastReport = { gist, sinceMs, sentMs: nowMs };
     if (report === undefined) return ALL_WELL;
     // A problem whose age is unknown has lasted at least as long as it has been reported.
     const leastMs = Math.round(nowMs - sinceMs);
@@ -63,9 +65,9 @@ export class Reporter {
     };
   }
 
-  #look(): ReaderReport | undefined {
+  #buildReport(): ReaderReport | undefined {
     const activity = this.#source.activity();
-    const { oldestUnfinishedMs = 0, problems } = partOf('', activity);
+    const { oldestUnfinishedMs = 0, problems } = partHealthOf('', activity);
     const isPaused = activity.state === 'paused';
     return boundedReport({
       oldestUnfinishedMs: oldestUnfinishedMs < UNFINISHED_MS_MIN ? 0 : oldestUnfinishedMs,

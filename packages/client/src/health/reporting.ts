@@ -3,17 +3,21 @@ import type { RelevoError } from '@relevo/client-connection/errors';
 import type { Activity } from './health.ts';
 
 /** Takes a reader off the list. With an error, it stays listed as failed until another of its name opens. */
-export type EndReport = (error?: RelevoError) => void;
-type Report = (name: string, activity: () => Activity) => EndReport;
+export type UnregisterActivity = (error?: RelevoError) => void;
+type Report = (name: string, activity: () => Activity) => UnregisterActivity;
 
 const REPORT = Symbol.for('relevo.reportActivity');
 
-export function setActivityReport(client: object, value: Report): void {
+export function setActivityRegistrar(client: object, value: Report): void {
   Object.defineProperty(client, REPORT, { value });
 }
 
 /** Lists `activity` under `name` among the client's readers, until the returned function is called. */
-export function reportActivity(client: object, name: string, activity: () => Activity): EndReport {
+export function registerActivity(
+  client: object,
+  name: string,
+  activity: () => Activity,
+): UnregisterActivity {
   const report: Report = Reflect.get(client, REPORT);
   return report(name, activity);
 }

@@ -32,7 +32,7 @@ export class BackgroundCommits {
   }
 
   /** If handlers must pause until the running transaction ends, returns a promise for that. Otherwise undefined. */
-  urgent(): Promise<void> | undefined {
+  handlerPause(): Promise<void> | undefined {
     if (this.#running === undefined) return undefined;
     return this.#protectedLeft > 0 || this.#isStarved ? this.#running.promise : undefined;
   }

@@ -1,5 +1,5 @@
 /** Lets libraries such as streams create a `TransactionalMember`, even if they bundle their own copy of the SDK. */
-import { invalid } from '@relevo/client-connection/options';
+import { invalidArgument } from '@relevo/client-connection/options';
 import type { TransactionalMember, TransactionalMemberOptions } from './transactional-member.ts';
 
 type MemberFactory = (options: TransactionalMemberOptions) => TransactionalMember;
@@ -14,5 +14,9 @@ export function setMemberFactory(client: object, value: MemberFactory): void {
 export function memberFactoryOf(client: object): MemberFactory {
   const factory: MemberFactory | undefined = Reflect.get(Object(client), FACTORY);
   if (factory !== undefined) return factory;
-  throw invalid('the client', 'the result of await Relevo.connect(…), of the same version', client);
+  throw invalidArgument(
+    'the client',
+    'the result of await Relevo.connect(…), of the same version',
+    client,
+  );
 }

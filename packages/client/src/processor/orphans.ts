@@ -4,13 +4,16 @@
  * This only saves time: any transaction may be aborted, and fencing does not depend on it.
  */
 import type { Admin } from '../admin.ts';
-import { processorId } from './processor-id.ts';
-import type { Owner } from './processor-id.ts';
+import { processorTransactionalId } from './processor-id.ts';
+import type { ProcessorIdOwner } from './processor-id.ts';
 
 const WITHIN = { timeoutMs: 2_000 };
 
 /** Aborts the open transactions of processors that are not members of the group any more. */
-export async function abortOrphans(admin: Admin, owner: Owner): Promise<void> {
+export async function abortOrphanedTransactions(
+  admin: Admin,
+  owner: ProcessorIdOwner,
+): Promise<void> {
   const { prefix, group } = owner;
   const { transactions } = await admin.transactions.list({ states: ['Ongoing'], ...WITHIN });
   const ids = transactions.map(({ transactionalId }) => transactionalId);
@@ -23,6 +26,6 @@ export async function abortOrphans(admin: Admin, owner: Owner): Promise<void> {
   );
   if (orphans.size === 0) return;
   const { members } = await admin.describeGroup(group, WITHIN);
-  for (const { memberId } of members) orphans.delete(processorId(owner, memberId));
+  for (const { memberId } of members) orphans.delete(processorTransactionalId(owner, memberId));
   await Promise.all([...orphans].map((id) => admin.transactions.abort(id, WITHIN)));
 }

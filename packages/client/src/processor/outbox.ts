@@ -1,9 +1,9 @@
 /** The outputs of one input partition that wait for their transaction. */
 import type { RelevoError } from '@relevo/client-connection/errors';
-import type { Outputs } from './transform.ts';
+import type { TransformOutputs } from './transform.ts';
 
 interface Waiting {
-  readonly outputs: Outputs;
+  readonly outputs: TransformOutputs;
   readonly bytes: number;
   readonly rewinds: number;
 }
@@ -14,9 +14,9 @@ interface Room {
   bytes: number;
 }
 
-export class Outbox {
+export class OutputBuffer {
   /** The error for each input offset whose output a broker rejected. On the retry, that input is dead-lettered. */
-  readonly refused: Map<number, RelevoError> = new Map();
+  readonly rejectedOutputs: Map<number, RelevoError> = new Map();
   readonly #partition: { readonly rewinds: number };
   #waiting: Waiting[] = [];
 
@@ -33,7 +33,7 @@ export class Outbox {
    * Finds the first input record below `offset` whose outputs do not fit into the transaction, and
    * returns its offset. Those that fit are subtracted from `room`, the remaining capacity.
    */
-  firstBeyond(room: Room, offset: number): number | undefined {
+  firstOverLimit(room: Room, offset: number): number | undefined {
     for (const { outputs, bytes } of this.#below(offset)) {
       if (room.records <= 0 || room.bytes <= 0) return outputs.offset;
       room.records--;
@@ -43,7 +43,7 @@ export class Outbox {
   }
 
   /** Removes and returns the outputs of the inputs below the offset, in the order of the inputs. */
-  takeBelow(offset: number): Outputs[] {
+  takeBelow(offset: number): TransformOutputs[] {
     const taken = this.#below(offset).map(({ outputs }) => outputs);
     this.#waiting = this.#waiting.filter(
       ({ outputs, rewinds }) => outputs.offset >= offset && rewinds === this.#partition.rewinds,
@@ -61,6 +61,7 @@ export class Outbox {
 
   /** Forgets the output errors of the input records below the committed `offset`, which are never retried. */
   committed(offset: number): void {
-    for (const each of this.refused.keys()) if (each < offset) this.refused.delete(each);
+    for (const each of this.rejectedOutputs.keys())
+      if (each < offset) this.rejectedOutputs.delete(each);
   }
 }

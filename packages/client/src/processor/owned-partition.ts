@@ -23,10 +23,10 @@ export interface OwnedPartition extends TopicPartition {
   /** Drops what was fetched, and goes on at this offset. */
   seek(offset: number): void;
   /** Builds this partition's entry for `TransactionalMember.commit`. `offset` defaults to the read position. */
-  progress(metadata: string, offset?: number): Progress;
+  progress(metadata: string, offset?: number): CommittableOffset;
 }
 
-export interface Progress {
+export interface CommittableOffset {
   readonly offset: OwnOffset;
   /** Whether the offset may still be committed. It may not once the partition has been lost or rewound. */
   isValid(): boolean;
@@ -77,7 +77,7 @@ export class ProcessorPartition implements OwnedPartition {
     this.#partitions.moveTo(this.#ownership.reader, offset, undefined);
   }
 
-  progress(metadata: string, offset?: number): Progress {
+  progress(metadata: string, offset?: number): CommittableOffset {
     const ownership = this.#ownership;
     const { topicId, topic, partition, rewinds } = ownership;
     let reached = ownership.reached();

@@ -1,19 +1,24 @@
 /** Options of a processor, and their checks. */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
-import { checkFunction, checkNames, invalid, wholeWithin } from '@relevo/client-connection/options';
-import type { NamesOf } from '@relevo/client-connection/options';
+import {
+  checkFunction,
+  checkOptionNames,
+  invalidArgument,
+  checkedInteger,
+} from '@relevo/client-connection/options';
+import type { OptionNames } from '@relevo/client-connection/options';
 import { checkDeadLetterTopic } from '../consumer/consumer-options.ts';
 import type { ConsumedRecord } from '../consumer/consumer-options.ts';
 import { groupSettings } from '../group/group-options.ts';
 import type { GroupConsumerOptions } from '../group/group-options.ts';
-import { GROUP_HANDLING_NAMES, runSettings } from '../group/run-options.ts';
+import { GROUP_HANDLING_OPTION_NAMES, runSettings } from '../group/run-options.ts';
 import type { GroupHandlingOptions } from '../group/run-options.ts';
-import { checkHandling } from '../handlers/handling-options.ts';
+import { checkHandlingOptions } from '../handlers/handling-options.ts';
 import type { HandlerContext } from '../handlers/handling-options.ts';
 import type { ProducerOptions, ProducerRecord } from '../producer/producer-options.ts';
 import { checkedTransactionTimeout } from '../transactions/transaction-options.ts';
 import { PROCESSOR_GROUP_LENGTH_MAX } from './processor-id.ts';
-import type { Owner } from './processor-id.ts';
+import type { ProcessorIdOwner } from './processor-id.ts';
 
 export interface ProcessorContext<Key, Value> extends HandlerContext {
   /**
@@ -96,7 +101,7 @@ export interface ProcessorSetup<Key, Value, OutKey, OutValue>
 
 export interface ProcessorSettings {
   readonly input: InputOptions;
-  readonly owner: Owner;
+  readonly owner: ProcessorIdOwner;
   /** The options that the processor passes to its consumer's `run`. */
   readonly run: GroupHandlingOptions;
   readonly timeoutMs: number | undefined;
@@ -110,7 +115,7 @@ export interface ProcessorSettings {
 }
 
 const MIB = 1024 * 1024;
-const INPUT_NAMES: NamesOf<InputOptions> = {
+const INPUT_NAMES: OptionNames<InputOptions> = {
   group: true,
   topics: true,
   from: true,
@@ -127,14 +132,14 @@ const INPUT_NAMES: NamesOf<InputOptions> = {
   onLost: true,
   signal: true,
 };
-const NAMES: NamesOf<ProcessorOptions<never, never, never, never>> = {
+const NAMES: OptionNames<ProcessorOptions<never, never, never, never>> = {
   ...INPUT_NAMES,
   key: true,
   value: true,
   serializers: true,
   handler: true,
   output: true,
-  ...GROUP_HANDLING_NAMES,
+  ...GROUP_HANDLING_OPTION_NAMES,
   commitIntervalMs: true,
   commitRecords: true,
   commitBytes: true,
@@ -151,20 +156,20 @@ export function withRunOptions(
   given: GivenOptions,
   run: object = {},
 ): ProcessorOptions<unknown, unknown, unknown, unknown> {
-  checkNames("processor's run", run, { handler: true, ...GROUP_HANDLING_NAMES });
+  checkOptionNames("processor's run", run, { handler: true, ...GROUP_HANDLING_OPTION_NAMES });
   const { handler = given.handler, ...others } = { ...given, ...run };
-  if (handler === undefined) throw invalid('handler', 'a function', handler);
+  if (handler === undefined) throw invalidArgument('handler', 'a function', handler);
   return { ...others, handler };
 }
 
 /** Validates a processor's options and fills in defaults. Throws INVALID_ARGUMENT. */
 export function processorSettings(options: GivenOptions): ProcessorSettings {
-  checkNames('processor', options, NAMES);
+  checkOptionNames('processor', options, NAMES);
   const { group, topics, from = 'earliest', handler, output = {}, deadLetterTopic } = options;
   const { concurrency = 64, by = 'partition', retry = {}, transactionTimeoutMs = 5_000 } = options;
   const { commitIntervalMs = 100, commitRecords = 1_000, commitBytes = MIB } = options;
   checkFunction('handler', handler);
-  checkNames("processor's output", output, {
+  checkOptionNames("processor's output", output, {
     key: true,
     value: true,
     partitioner: true,
@@ -175,12 +180,16 @@ export function processorSettings(options: GivenOptions): ProcessorSettings {
   const input = { ...Object.fromEntries(given), group, topics, from };
   const { reads } = groupSettings(input);
   if (group.length > PROCESSOR_GROUP_LENGTH_MAX)
-    throw invalid('group', `at most ${PROCESSOR_GROUP_LENGTH_MAX} characters`, group);
+    throw invalidArgument('group', `at most ${PROCESSOR_GROUP_LENGTH_MAX} characters`, group);
   const { transactionalIdPrefix: prefix = '' } = options;
   const room = PROCESSOR_GROUP_LENGTH_MAX - group.length;
   if (typeof prefix !== 'string' || prefix.length > room)
-    throw invalid('transactionalIdPrefix', `a string of at most ${room} characters`, prefix);
-  checkHandling(options);
+    throw invalidArgument(
+      'transactionalIdPrefix',
+      `a string of at most ${room} characters`,
+      prefix,
+    );
+  checkHandlingOptions(options);
   if (deadLetterTopic !== undefined) checkDeadLetterTopic(deadLetterTopic, reads);
   const { timeoutMs, aheadBytes } = options;
   const run = { concurrency, by, retry, ...(aheadBytes === undefined ? {} : { aheadBytes }) };
@@ -191,15 +200,15 @@ export function processorSettings(options: GivenOptions): ProcessorSettings {
     owner: { prefix, group },
     attempts: runSettings({ ...run, handler: () => undefined }, reads).attempts,
     deadLetterTopic,
-    maxRecordBytes: wholeWithin(
+    maxRecordBytes: checkedInteger(
       'output.maxRecordBytes',
       output.maxRecordBytes ?? MIB,
       1024,
       BATCH_BYTES_MAX,
     ),
-    commitIntervalMs: wholeWithin('commitIntervalMs', commitIntervalMs, 1, 60_000),
-    commitRecords: wholeWithin('commitRecords', commitRecords, 1, 100_000),
-    commitBytes: wholeWithin('commitBytes', commitBytes, 1, 256 * MIB),
+    commitIntervalMs: checkedInteger('commitIntervalMs', commitIntervalMs, 1, 60_000),
+    commitRecords: checkedInteger('commitRecords', commitRecords, 1, 100_000),
+    commitBytes: checkedInteger('commitBytes', commitBytes, 1, 256 * MIB),
     transactionTimeoutMs: checkedTransactionTimeout(transactionTimeoutMs),
   };
 }

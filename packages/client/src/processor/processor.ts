@@ -11,34 +11,38 @@ import { messageOf } from '@relevo/base/errors';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import { isRecordRefused } from '@relevo/client-core/partition-producer';
-import { RelevoError, callError } from '@relevo/client-connection/errors';
+import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import { serializersOf } from '@relevo/client-connection/options';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import { deferred, isDoneWithin, sleepUnlessAborted } from '@relevo/client-connection/waiting';
 import type { Admin } from '../admin.ts';
 import type { ConsumerDeps } from '../consumer/consumer.ts';
-import { lookForDeadLetterTopic } from '../consumer/dead-letters.ts';
+import { warnIfNoDeadLetterTopic } from '../consumer/dead-letters.ts';
 import { deserializersOf } from '../consumer/deserializers.ts';
 import type { AssignedPartition, Ownership } from '../group/ownership.ts';
 import { GroupConsumer } from '../group/group-consumer.ts';
 import type { GroupMemberIdentity } from '../group/group-consumer.ts';
 import { OffsetSnapshot } from '../group/offset-snapshot.ts';
 import type { HandlerContext } from '../handlers/handling-options.ts';
-import { withTimeout } from '../handlers/timeout.ts';
+import { withHandlerTimeout } from '../handlers/timeout.ts';
 import { CommitWait } from '../health/commit-wait.ts';
-import { roughSize } from '../producer/prepared-record.ts';
+import { estimateRecordSize } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
 import type { OpenTransaction } from '../transactions/open-transaction.ts';
-import { Transactor, isTransient, mayGoOnAfter } from '../transactions/transactor.ts';
-import { Turns } from '../turns.ts';
+import {
+  Transactor,
+  isRetriableInNewTransaction,
+  isRecoverableByRewind,
+} from '../transactions/transactor.ts';
+import { TimeSlicer } from '../turns.ts';
 import { BackgroundCommits } from './background-commits.ts';
-import { abortOrphans } from './orphans.ts';
-import { Outbox } from './outbox.ts';
-import { processorId } from './processor-id.ts';
+import { abortOrphanedTransactions } from './orphans.ts';
+import { OutputBuffer } from './outbox.ts';
+import { processorTransactionalId } from './processor-id.ts';
 import { processorSettings, withRunOptions } from './processor-options.ts';
 import type { GivenOptions, ProcessorRunOptions, ProcessorSettings } from './processor-options.ts';
 import { HandlerTransform } from './transform.ts';
-import type { Outputs, RawRecord, Transform } from './transform.ts';
+import type { TransformOutputs, RawRecord, Transform } from './transform.ts';
 
 /** How often a postponed handler checks whether a heartbeat has confirmed the group membership. */
 const HEARTBEAT_WAIT_MS = 10;
@@ -49,7 +53,7 @@ interface ProcessorDeps extends ConsumerDeps {
 }
 
 /** The records that were handled since the last transaction began. */
-class Round {
+class CommitRound {
   records = 0;
   bytes = 0;
   /** Resolving this commits the handled records now, instead of after `commitIntervalMs`. */
@@ -70,13 +74,13 @@ export class Processor<Handler = never> {
   #settings: ProcessorSettings;
   readonly #deps: ProcessorDeps;
   readonly #consumer: GroupConsumer;
-  readonly #outboxes = new WeakMap<Ownership, Outbox>();
+  readonly #outputBuffers = new WeakMap<Ownership, OutputBuffer>();
   /** Makes handlers yield to the event loop, so that the open transaction does not time out. */
-  readonly #turns: Turns;
+  readonly #timeSlicer: TimeSlicer;
   readonly #commits: BackgroundCommits;
   readonly #commitWait: CommitWait;
   #nextTurn = deferred<void>();
-  #round = new Round();
+  #round = new CommitRound();
   /** How many handled records trigger a commit: `commitRecords`, or fewer after brokers have rejected an output. */
   #roundRecordsMax: number;
   #running: Promise<void> | undefined;
@@ -98,7 +102,7 @@ export class Processor<Handler = never> {
     this.#roundRecordsMax = settings.commitRecords;
     this.#commits = new BackgroundCommits(settings.transactionTimeoutMs, deps.ports);
     this.#commitWait = new CommitWait(deps.ports.clock);
-    this.#turns = new Turns(deps.ports.timers, () => {
+    this.#timeSlicer = new TimeSlicer(deps.ports.timers, () => {
       this.#nextTurn.resolve();
       this.#nextTurn = deferred();
     });
@@ -109,7 +113,7 @@ export class Processor<Handler = never> {
         // Fail if the input log is truncated: outputs of the lost records may already be committed.
         onTruncation: 'error',
         onAssigned: (change) => {
-          abortOrphans(deps.admin, settings.owner).catch((error: unknown) => {
+          abortOrphanedTransactions(deps.admin, settings.owner).catch((error: unknown) => {
             deps.ports.logger.debug('could not abort transactions of former members', {
               why: messageOf(error),
             });
@@ -148,7 +152,7 @@ export class Processor<Handler = never> {
     this.#settings = processorSettings(all);
     const { timers } = this.#deps.ports;
     const limit = { timeoutMs: all.timeoutMs, timers, closed: this.#consumer.closed };
-    const handler = withTimeout(all.handler, limit);
+    const handler = withHandlerTimeout(all.handler, limit);
     this.#running = this.#run(
       new HandlerTransform({ ...all, handler }, this.#settings, this.#deps),
     );
@@ -188,10 +192,10 @@ export class Processor<Handler = never> {
 
   async #run(transform: Transform): Promise<void> {
     const { deadLetterTopic, timeoutMs } = this.#settings;
-    if (deadLetterTopic !== undefined) lookForDeadLetterTopic(deadLetterTopic, this.#deps);
+    if (deadLetterTopic !== undefined) warnIfNoDeadLetterTopic(deadLetterTopic, this.#deps);
     GroupConsumer.assignmentsOf(this.#consumer).slowRecords.hasTimeout = timeoutMs !== undefined;
     const settings = {
-      transactionalId: processorId(this.#settings.owner, this.member.id),
+      transactionalId: processorTransactionalId(this.#settings.owner, this.member.id),
       isRandomId: true,
       timeoutMs: this.#settings.transactionTimeoutMs,
       producer: {
@@ -202,7 +206,7 @@ export class Processor<Handler = never> {
       },
     };
     const transactor = new Transactor(settings, this.#deps);
-    const committing = this.#keepCommitting(transactor);
+    const committing = this.#commitLoop(transactor);
     try {
       await this.#consumer.run({
         ...this.#settings.run,
@@ -229,14 +233,14 @@ export class Processor<Handler = never> {
     }
     // Skip the record if the handler was aborted or the partition rewound. It will be read again.
     if (context.signal.aborted || ownership.rewinds !== rewinds) return;
-    const outbox = this.#outboxOf(ownership);
-    const refusal = outbox.refused.get(record.offset);
+    const outbox = this.#outputBufferOf(ownership);
+    const refusal = outbox.rejectedOutputs.get(record.offset);
     const outputs =
       refusal === undefined
         ? await transform.apply(record, context)
         : transform.deadLetter(record, refusal, context.attempt);
     let bytes = 0;
-    for (const each of outputs.records) bytes += roughSize(each);
+    for (const each of outputs.records) bytes += estimateRecordSize(each);
     outbox.add({ outputs, bytes, rewinds });
     ownership.progress.addBytes(bytes);
     const round = this.#round;
@@ -250,13 +254,13 @@ export class Processor<Handler = never> {
   #admit(): Promise<void> | undefined {
     if (this.#isFull()) return this.#round.taken.promise;
     const nowMs = this.#deps.ports.clock.monotonicMs();
-    if (this.#turns.isOver(nowMs)) return this.#nextTurn.promise;
-    const urgent = this.#commits.urgent();
+    if (this.#timeSlicer.isSliceUsedUp(nowMs)) return this.#nextTurn.promise;
+    const urgent = this.#commits.handlerPause();
     if (urgent !== undefined) return urgent;
     // If a blocked event loop has delayed heartbeats, let one succeed before the next handler runs.
     if (GroupConsumer.assignmentsOf(this.#consumer).membership.isUnsure())
       return sleepUnlessAborted(this.#deps.ports.timers, HEARTBEAT_WAIT_MS);
-    this.#turns.started(nowMs);
+    this.#timeSlicer.started(nowMs);
     return undefined;
   }
 
@@ -269,19 +273,19 @@ export class Processor<Handler = never> {
    * Halves the records per transaction after a broker has rejected an output. Each rejected output
    * aborts a transaction, whose records are all handled again, so smaller ones waste less work.
    */
-  #shrinkRounds(refused: Round): void {
+  #shrinkRounds(refused: CommitRound): void {
     const records = Math.min(refused.records, this.#roundRecordsMax);
     this.#roundRecordsMax = Math.max(1, Math.floor(records / 2));
     if (this.#isFull()) this.#round.due.resolve();
   }
 
-  #outboxOf(ownership: Ownership): Outbox {
-    const outbox = this.#outboxes.get(ownership) ?? new Outbox(ownership);
-    this.#outboxes.set(ownership, outbox);
+  #outputBufferOf(ownership: Ownership): OutputBuffer {
+    const outbox = this.#outputBuffers.get(ownership) ?? new OutputBuffer(ownership);
+    this.#outputBuffers.set(ownership, outbox);
     return outbox;
   }
 
-  async #keepCommitting(transactor: Transactor): Promise<void> {
+  async #commitLoop(transactor: Transactor): Promise<void> {
     const { clock, timers } = this.#deps.ports;
     let beganMs = clock.monotonicMs();
     while (!this.#isOver) {
@@ -289,14 +293,14 @@ export class Processor<Handler = never> {
       const leftMs = beganMs + this.#settings.commitIntervalMs - clock.monotonicMs();
       await isDoneWithin(timers, leftMs, round.due.promise);
       beganMs = clock.monotonicMs();
-      this.#round = new Round();
+      this.#round = new CommitRound();
       round.taken.resolve();
       if (this.#failure === undefined) await this.#commit(transactor, round);
       round.ended.resolve();
     }
   }
 
-  async #commit(transactor: Transactor, round: Round): Promise<void> {
+  async #commit(transactor: Transactor, round: CommitRound): Promise<void> {
     const { offsets, isPartial } = this.#nextOffsets();
     // With nothing to commit, skip the transaction, unless the previous one may still be open. An
     // open transaction blocks offset fetches, and beginning a new one completes it.
@@ -307,7 +311,7 @@ export class Processor<Handler = never> {
     this.#commitWait.began();
     const taken = offsets.entries.map(({ ownership, reached }) => ({
       ownership,
-      all: this.#outboxOf(ownership).takeBelow(reached.offset),
+      all: this.#outputBufferOf(ownership).takeBelow(reached.offset),
     }));
     const work = (open: OpenTransaction): void => {
       for (const { ownership, all } of taken)
@@ -316,13 +320,13 @@ export class Processor<Handler = never> {
     try {
       await this.#commits.run(transactor, { work, offsets });
       for (const { ownership, reached } of offsets.entries)
-        this.#outboxOf(ownership).committed(reached.offset);
+        this.#outputBufferOf(ownership).committed(reached.offset);
       this.#failedInARow = 0;
       this.#commitWait.succeeded();
       this.#roundRecordsMax = Math.min(2 * this.#roundRecordsMax, this.#settings.commitRecords);
       if (isPartial) await this.#commit(transactor, round);
     } catch (thrown) {
-      const error = callError('committing', thrown);
+      const error = toRelevoError('committing', thrown);
       if (isRecordRefused(error.code)) this.#shrinkRounds(round);
       else await this.#onFailed(error);
     }
@@ -337,7 +341,8 @@ export class Processor<Handler = never> {
     const assignments = GroupConsumer.assignmentsOf(this.#consumer);
     const offsets = new OffsetSnapshot(this.group, assignments, undefined, (ownership) => {
       const reached = ownership.reached();
-      const offset = reached && this.#outboxOf(ownership).firstBeyond(room, reached.offset);
+      const offset =
+        reached && this.#outputBufferOf(ownership).firstOverLimit(room, reached.offset);
       if (offset === undefined) return reached;
       isPartial = true;
       return { offset, leaderEpoch: ownership.reader.epochBefore(offset) ?? -1 };
@@ -348,12 +353,12 @@ export class Processor<Handler = never> {
   #add(
     open: OpenTransaction,
     ownership: Ownership,
-    { offset, records, isDeadLetter }: Outputs,
+    { offset, records, isDeadLetter }: TransformOutputs,
   ): void {
     const reject = (cause: RelevoError, isCause: boolean): void => {
-      if (!isCause || !isRecordRefused(cause.code) || isTransient(cause)) return;
+      if (!isCause || !isRecordRefused(cause.code) || isRetriableInNewTransaction(cause)) return;
       if (!isDeadLetter) {
-        this.#outboxOf(ownership).refused.set(offset, cause);
+        this.#outputBufferOf(ownership).rejectedOutputs.set(offset, cause);
         return;
       }
       const message = `${ownership.name}: the dead-letter topic refuses the record at offset ${offset}: ${cause.message}`;
@@ -366,7 +371,7 @@ export class Processor<Handler = never> {
     const { logger, random, timers } = this.#deps.ports;
     const { code, message: why } = error;
     if (this.#isOver) return;
-    if (!mayGoOnAfter(error)) {
+    if (!isRecoverableByRewind(error)) {
       this.#fail(error);
       return;
     }

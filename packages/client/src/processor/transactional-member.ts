@@ -7,7 +7,7 @@ import { messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import type { Logger } from '@relevo/base/ports';
-import { RelevoError, callError } from '@relevo/client-connection/errors';
+import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import { isDoneWithin } from '@relevo/client-connection/waiting';
 import type { Admin } from '../admin.ts';
@@ -16,22 +16,22 @@ import type { ConsumerDeps } from '../consumer/consumer.ts';
 import { PartitionSet } from '../consumer/partition-set.ts';
 import { Assignments } from '../group/assignments.ts';
 import { groupSettings } from '../group/group-options.ts';
-import { offsetsOfGroup } from '../group/group-start.ts';
+import { fetchGroupOffsets } from '../group/group-start.ts';
 import { commitRequests } from '../group/offset-snapshot.ts';
 import type { GroupOffset } from '../group/offsets.ts';
 import type { Activity } from '../health/health.ts';
-import { withWork } from '../health/pending-calls.ts';
+import { withUnfinishedWork } from '../health/pending-calls.ts';
 import type { PreparedRecord } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
-import { registryOf } from '../schemas/registry.ts';
-import type { Registry } from '../schemas/registry.ts';
+import { schemaRegistryOf } from '../schemas/registry.ts';
+import type { SchemaRegistryClient } from '../schemas/registry.ts';
 import type { OpenTransaction } from '../transactions/open-transaction.ts';
-import { Transactor, mayGoOnAfter } from '../transactions/transactor.ts';
+import { Transactor, isRecoverableByRewind } from '../transactions/transactor.ts';
 import { BackgroundCommits } from './background-commits.ts';
-import { abortOrphans } from './orphans.ts';
+import { abortOrphanedTransactions } from './orphans.ts';
 import { ProcessorPartition } from './owned-partition.ts';
-import type { OwnedPartition, Progress } from './owned-partition.ts';
-import { processorId } from './processor-id.ts';
+import type { OwnedPartition, CommittableOffset } from './owned-partition.ts';
+import { processorTransactionalId } from './processor-id.ts';
 
 export interface TransactionalMemberOptions {
   /** The name of the group, which is also the prefix of the transactional id. */
@@ -77,7 +77,7 @@ export class TransactionalMember {
   readonly id: string;
   readonly logger: Logger;
   readonly tracing: MemberDeps['tracing'];
-  readonly registry: Registry;
+  readonly registry: SchemaRegistryClient;
   readonly #options: TransactionalMemberOptions;
   readonly #deps: MemberDeps;
   readonly #partitions: PartitionSet<unknown, unknown>;
@@ -93,7 +93,7 @@ export class TransactionalMember {
     this.id = `${options.name}-${uuidFromBytes(deps.ports.random.bytes(16))}`;
     this.logger = deps.ports.logger.child({ group });
     this.tracing = deps.tracing;
-    this.registry = registryOf(deps);
+    this.registry = schemaRegistryOf(deps);
     this.#options = options;
     this.#deps = deps;
     const owner = { group, prefix: `${group}.` };
@@ -124,7 +124,7 @@ export class TransactionalMember {
       onStartAtEnd: (reader, offset) => this.#assignments.keepStart(reader, offset),
     });
     const onAssigned = (): void => {
-      abortOrphans(deps.admin, owner).catch((error: unknown) => {
+      abortOrphanedTransactions(deps.admin, owner).catch((error: unknown) => {
         this.logger.debug('could not abort transactions of former members', {
           why: messageOf(error),
         });
@@ -147,7 +147,7 @@ export class TransactionalMember {
     this.#commits = new BackgroundCommits(options.transactionTimeoutMs, deps.ports);
     this.#transactor = new Transactor(
       {
-        transactionalId: processorId(owner, this.id),
+        transactionalId: processorTransactionalId(owner, this.id),
         isRandomId: true,
         timeoutMs: options.transactionTimeoutMs,
         producer,
@@ -158,7 +158,7 @@ export class TransactionalMember {
 
   /** Joins the group. Resolves when the group will read everything that is sent from now on. */
   async start(): Promise<void> {
-    this.#transactor.takeOver();
+    this.#transactor.fenceEarlierProducers();
     this.#partitions.start();
     await this.#assignments.join();
     await this.#assignments.untilStarted();
@@ -192,7 +192,7 @@ export class TransactionalMember {
 
   /** Whether to stop processing records until the running commit ends, as a busy event loop could time it out. */
   get isCommitUrgent(): boolean {
-    return this.#commits.urgent() !== undefined;
+    return this.#commits.handlerPause() !== undefined;
   }
 
   /** Reads these partitions again from their committed offsets. */
@@ -213,7 +213,7 @@ export class TransactionalMember {
   groupOffsets(): Promise<
     readonly Pick<GroupOffset, 'topic' | 'partition' | 'offset' | 'metadata'>[]
   > {
-    return offsetsOfGroup(this.#assignments.membership.link, this.#options.group);
+    return fetchGroupOffsets(this.#assignments.membership.link, this.#options.group);
   }
 
   /** Whether the last transaction may still be open. If so, offset fetches block until the next `commit` ends it. */
@@ -228,7 +228,7 @@ export class TransactionalMember {
    */
   async commit(
     lists: readonly (readonly PreparedRecord[])[],
-    progress: readonly Progress[],
+    progress: readonly CommittableOffset[],
   ): Promise<readonly number[] | undefined> {
     const { group } = this.#options;
     const lastOffsets = lists.map(() => -1);
@@ -262,8 +262,8 @@ export class TransactionalMember {
       });
       return lastOffsets;
     } catch (thrown) {
-      const error = callError('committing', thrown);
-      if (!mayGoOnAfter(error) && error.code !== 'CLOSED') throw error;
+      const error = toRelevoError('committing', thrown);
+      if (!isRecoverableByRewind(error) && error.code !== 'CLOSED') throw error;
       this.logger.warn('a transaction failed, continuing at the committed offsets', {
         code: error.code,
         why: error.message,
@@ -280,7 +280,11 @@ export class TransactionalMember {
   /** The state of reading together with the library's own work, as `health()` gets it. */
   activity(): Activity {
     const { oldestUnfinishedMs, problems, inProgress = [] } = this.#options.activity?.() ?? {};
-    return withWork({ ...this.#assignments.activity(), inProgress }, oldestUnfinishedMs, problems);
+    return withUnfinishedWork(
+      { ...this.#assignments.activity(), inProgress },
+      oldestUnfinishedMs,
+      problems,
+    );
   }
 
   async #close(error: RelevoError | undefined): Promise<void> {

@@ -4,18 +4,18 @@ import { partitionName } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client-connection/errors';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
 import { deadLetterRecord } from '../consumer/dead-letters.ts';
-import { ErrorStacks } from '../handlers/error-stacks.ts';
+import { StackDeduplicator } from '../handlers/error-stacks.ts';
 import type { HandlerContext } from '../handlers/handling-options.ts';
 import { isUnrecoverable } from '../handlers/unrecoverable-error.ts';
 import { deserializersOf } from '../consumer/deserializers.ts';
 import type { Deserializers } from '../consumer/deserializers.ts';
 import type { AccumulatorDeps } from '../producer/accumulator.ts';
 import { CoarseClock } from '../producer/coarse-clock.ts';
-import { RecordPreparer, checkedRecord } from '../producer/prepared-record.ts';
+import { RecordPreparer, checkedRecordSize } from '../producer/prepared-record.ts';
 import type { PreparedRecord } from '../producer/prepared-record.ts';
 import type { ProducerRecord } from '../producer/producer-options.ts';
-import { isList, prepareAll } from '../producer/send-all.ts';
-import { readingsOf } from '../schemas/forwarding.ts';
+import { isReadonlyArray, prepareAll } from '../producer/send-all.ts';
+import { appliedTransformsOf } from '../schemas/forwarding.ts';
 import type { Readings } from '../schemas/forwarding.ts';
 import type { Fields, Topic } from '../schemas/topic.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
@@ -27,7 +27,7 @@ export interface RawRecord extends ConsumedRecord<DefaultData, DefaultData> {
 }
 
 /** The output records, or the dead letter, that one input record has produced. */
-export interface Outputs {
+export interface TransformOutputs {
   readonly offset: number;
   readonly records: readonly PreparedRecord[];
   readonly isDeadLetter: boolean;
@@ -38,19 +38,19 @@ const ERROR_CHARACTERS_MAX = 1_000;
 
 export interface Transform {
   /** Rejects if the record must be tried again, or if it has failed and there is no dead-letter topic. */
-  apply(record: RawRecord, context: HandlerContext): Promise<Outputs>;
+  apply(record: RawRecord, context: HandlerContext): Promise<TransformOutputs>;
   /** Throws `error` if there is no dead-letter topic. */
-  deadLetter(record: RawRecord, error: unknown, attempts: number): Outputs;
+  deadLetter(record: RawRecord, error: unknown, attempts: number): TransformOutputs;
 }
 
 export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform {
   readonly #handler: ProcessorOptions<Key, Value, OutKey, OutValue>['handler'];
   readonly #settings: ProcessorSettings;
   readonly #deps: AccumulatorDeps;
-  readonly #stacks = new ErrorStacks();
+  readonly #stacks = new StackDeduplicator();
   readonly #input: Deserializers<Key, Value>;
   readonly #outputs: RecordPreparer<OutKey, OutValue>;
-  readonly #letters: RecordPreparer<Uint8Array | null, Uint8Array | null>;
+  readonly #deadLetterPreparer: RecordPreparer<Uint8Array | null, Uint8Array | null>;
 
   constructor(
     options: ProcessorOptions<Key, Value, OutKey, OutValue>,
@@ -74,10 +74,10 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
       deps.tracing,
       deps.ports.logger,
     );
-    this.#letters = new RecordPreparer(clock, {});
+    this.#deadLetterPreparer = new RecordPreparer(clock, {});
   }
 
-  async apply(raw: RawRecord, { signal, attempt }: HandlerContext): Promise<Outputs> {
+  async apply(raw: RawRecord, { signal, attempt }: HandlerContext): Promise<TransformOutputs> {
     let record: ConsumedRecord<Key, Value>;
     try {
       const { key, value } = this.#input;
@@ -93,7 +93,7 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
       return this.deadLetter(raw, new RelevoError('SERIALIZATION_FAILED', message, { cause }), 0);
     }
     const records: PreparedRecord[] = [];
-    const readings = raw.decode?.topic && readingsOf(raw.decode.topic, raw, record);
+    const readings = raw.decode?.topic && appliedTransformsOf(raw.decode.topic, raw, record);
     const read = readings && { ...readings, isRemade: true };
     const prepare = (output: ProducerRecord<OutKey, OutValue>) => this.#prepare(output, read);
     let isOver = false;
@@ -104,7 +104,7 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
           'send was called after its handler had finished; await all work in the handler',
         );
       }
-      if (!isList(output)) records.push(prepare(output));
+      if (!isReadonlyArray(output)) records.push(prepare(output));
       else for (const each of prepareAll(output, prepare)) records.push(each);
     };
     try {
@@ -119,7 +119,7 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
     }
   }
 
-  deadLetter(raw: RawRecord, error: unknown, attempts: number): Outputs {
+  deadLetter(raw: RawRecord, error: unknown, attempts: number): TransformOutputs {
     const { deadLetterTopic, input } = this.#settings;
     if (deadLetterTopic === undefined) throw error;
     const { offset } = raw;
@@ -132,10 +132,10 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
       offset,
       deadLetterTopic,
       why,
-      ...this.#stacks.firstOf(error),
+      ...this.#stacks.stackIfNew(error),
     });
     const letter = { ...raw, error: why, handling: { group: input.group, attempts } };
-    const records = [this.#letters.prepare(deadLetterRecord(letter, deadLetterTopic))];
+    const records = [this.#deadLetterPreparer.prepare(deadLetterRecord(letter, deadLetterTopic))];
     return { offset, records, isDeadLetter: true };
   }
 
@@ -144,7 +144,7 @@ export class HandlerTransform<Key, Value, OutKey, OutValue> implements Transform
     const record = this.#outputs.prepare(output, read);
     const topic = this.#deps.metadata.view.topic(record.topic);
     return {
-      ...checkedRecord(record, topic, this.#settings.maxRecordBytes),
+      ...checkedRecordSize(record, topic, this.#settings.maxRecordBytes),
       key: copyOf(record.key),
       value: copyOf(record.value),
       headers: record.headers.map(([name, value]) => [name, copyOf(value)]),

@@ -4,7 +4,7 @@
  *
  * States of a record: *waiting* (its topic is being looked up, or its partition has no room in the buffer),
  * *buffered* (in a batch), *settled* (its promise is settled, or its batch was reported to onDelivery). Its deadline
- * counts from the call, through all states. `WaitingRoom` keeps the order, and `BufferSpace` decides who has room.
+ * counts from the call, through all states. `WaitingRecords` keeps the order, and `BufferSpace` decides who has room.
  */
 import { assert } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
@@ -15,32 +15,37 @@ import type { PartitionView, TopicView, ViewChange } from '@relevo/client-connec
 import type { Connections } from '@relevo/client-connection/connections';
 import { RelevoError, closedError } from '@relevo/client-connection/errors';
 import type { Metadata } from '@relevo/client-connection/metadata';
-import { bounded, deferred, isDoneWithin } from '@relevo/client-connection/waiting';
+import { withTimeoutAndSignal, deferred, isDoneWithin } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
 import type { CloseDeadline } from '../close-deadline.ts';
 import type { Figures } from '../figures.ts';
 import type { HealthProblem } from '../health/health.ts';
-import { registryOf } from '../schemas/registry.ts';
+import { schemaRegistryOf } from '../schemas/registry.ts';
 import type { Tracing } from '../tracing/tracing.ts';
 import { BufferPool } from './buffer-pool.ts';
 import { BufferSpace } from './buffer-space.ts';
 import type { BufferUsage } from './buffer-space.ts';
 import { CoarseClock } from './coarse-clock.ts';
-import { IdWriter } from './id-writer.ts';
-import { IdentitySource } from './identity.ts';
+import { RecordIdWriter } from './id-writer.ts';
+import { ProducerIdManager } from './identity.ts';
 import { Linger } from './linger.ts';
-import { StickyPartition, checkForwarded, keyedPartition, namedPartition } from './partitioner.ts';
-import { PartitionWriter, batchCapacity, grownBatchBytes } from './partition-writer.ts';
-import type { TransactionalIdentity, WriterContext } from './partition-writer.ts';
-import { checkedRecord, roughSize, withOwnBytes } from './prepared-record.ts';
+import {
+  StickyPartitioner,
+  warnIfPartitionForwarded,
+  partitionForKey,
+  explicitPartition,
+} from './partitioner.ts';
+import { PartitionWriter, batchCapacity, maxWaitingBatchBytes } from './partition-writer.ts';
+import type { TransactionalIdentity, PartitionWriterContext } from './partition-writer.ts';
+import { checkedRecordSize, estimateRecordSize, withCopiedBytes } from './prepared-record.ts';
 import type { PreparedRecord } from './prepared-record.ts';
 import { ProduceChannel } from './produce-channel.ts';
 import type { DeliveryHandler, ProducerBatch, SendHandle } from './producer-batch.ts';
 import type { Share } from './share.ts';
-import { StallReport } from './stall-report.ts';
+import { StallLogger } from './stall-report.ts';
 import type { Delivery, ProducerSettings, UnsentRecords } from './producer-options.ts';
-import { WaitingRoom } from './waiting-room.ts';
-import type { Obstacle, RecordFilter, WaitingRecord } from './waiting-room.ts';
+import { WaitingRecords } from './waiting-room.ts';
+import type { WaitReason, RecordFilter, WaitingRecord } from './waiting-room.ts';
 
 export interface AccumulatorDeps {
   readonly ports: ClientPorts;
@@ -73,7 +78,7 @@ export type WriterWait = HealthProblem & { readonly topic: string; readonly forM
 interface TopicState {
   view: TopicView;
   readonly usage: BufferUsage['topic'];
-  readonly sticky: StickyPartition;
+  readonly sticky: StickyPartitioner;
   readonly writers: (PartitionWriter | undefined)[];
 }
 
@@ -86,17 +91,17 @@ export class Accumulator {
   readonly #settings: ProducerSettings;
   readonly #deps: AccumulatorDeps;
   readonly #onDelivery: DeliveryHandler | undefined;
-  readonly #identity: IdentitySource | undefined;
-  readonly #context: WriterContext;
-  readonly #waiting: WaitingRoom;
+  readonly #identity: ProducerIdManager | undefined;
+  readonly #context: PartitionWriterContext;
+  readonly #waiting: WaitingRecords;
   readonly #linger: Linger;
   readonly #topics = new Map<string, TopicState>();
   readonly #channels = new Map<string, ProduceChannel>();
   /** Writers with unsettled batches. */
   readonly #active = new Set<PartitionWriter>();
   /** The partitions that have unsettled records with ids. */
-  readonly #idWriters = new Map<PartitionWriter, IdWriter>();
-  readonly #stalls: StallReport;
+  readonly #idWriters = new Map<PartitionWriter, RecordIdWriter>();
+  readonly #stalls: StallLogger;
   readonly #space: BufferSpace;
   #isInArray = false;
   #flushing = 0;
@@ -113,12 +118,12 @@ export class Accumulator {
     this.#metadata = metadata;
     this.#settings = settings;
     this.#onDelivery = onDelivery;
-    this.#stalls = new StallReport(ports, metadata.contact, this.#active);
+    this.#stalls = new StallLogger(ports, metadata.contact, this.#active);
     this.#linger = new Linger(ports, this.#settings.lingerMs, this.#settings.isLingerAdaptive);
     const needsId = settings.idempotent && transactional === undefined;
     this.#identity = needsId ? this.#newIdentity() : undefined;
     this.#space = new BufferSpace(settings.bufferBytes);
-    this.#waiting = this.#newWaitingRoom();
+    this.#waiting = this.#newWaitingRecords();
     this.#context = this.#newContext(transactional);
   }
 
@@ -135,18 +140,18 @@ export class Accumulator {
     const nowMs = this.#ports.clock.monotonicMs();
     const waits: WriterWait[] = [];
     const cause = 'unavailable';
-    for (const { topic, partition, name, waitingSinceMs, whyLate } of this.#active) {
+    for (const { topic, partition, name, waitingSinceMs, delayReason: whyLate } of this.#active) {
       const message = `${name}: ${whyLate}`;
       waits.push({ cause, topic, partition, forMs: nowMs - waitingSinceMs, message });
     }
-    for (const [{ topic, partition }, { waitingSinceMs, whyLate }] of this.#idWriters)
+    for (const [{ topic, partition }, { waitingSinceMs, delayReason: whyLate }] of this.#idWriters)
       waits.push({ cause, topic, partition, forMs: nowMs - waitingSinceMs, message: whyLate });
-    for (const { obstacle, deadlineMs } of this.#waiting.obstacles()) {
+    for (const { obstacle, deadlineMs } of this.#waiting.waitReasons()) {
       const { topic, writer } = obstacle;
       const idsWrittenMs = writer && this.#idWriters.get(writer)?.waitingSinceMs;
       const calledMs = deadlineMs - this.#settings.deliveryTimeoutMs;
       const movedMs = Math.max(calledMs, writer?.writtenMs ?? calledMs, idsWrittenMs ?? calledMs);
-      const wait = { topic, forMs: nowMs - movedMs, message: this.#whyWaiting(obstacle) };
+      const wait = { topic, forMs: nowMs - movedMs, message: this.#explainWait(obstacle) };
       if (writer === undefined) waits.push({ ...wait, cause });
       else waits.push({ ...wait, cause: 'buffer-full', partition: writer.partition });
     }
@@ -175,15 +180,15 @@ export class Accumulator {
   /** Resolves when the selected records that are waiting to enter the buffer have done so, or have failed. */
   async drained(filter: RecordFilter): Promise<void> {
     if (this.#waiting.bytes > 0)
-      await new Promise<void>((go) => this.#waiting.onceGone(filter, go));
+      await new Promise<void>((go) => this.#waiting.whenAdmitted(filter, go));
   }
 
   /** Sends all records now, and waits for their outcomes. `share` limits the wait to one producer's records. */
   async flush(signal?: AbortSignal, share?: Share): Promise<void> {
     if (this.#closed || share?.isClosed === true) return;
-    const all = this.#settledOf(share);
+    const all = this.#untilSettled(share);
     share?.flushes.add(all);
-    const settled = bounded(all, {
+    const settled = withTimeoutAndSignal(all, {
       timers: this.#ports.timers,
       // This timeout should never fire, because each record fails after `deliveryTimeoutMs` anyway.
       timeoutMs: this.#settings.deliveryTimeoutMs * 2,
@@ -207,7 +212,7 @@ export class Accumulator {
 
   /** Fails all pending records. Records sent afterwards start at sequence number 0 in the current producer epoch. */
   reset(error: (outcomeUnknown: boolean) => RelevoError): void {
-    if (this.#waiting.bytes > 0) this.#waiting.refuseAll(error(false));
+    if (this.#waiting.bytes > 0) this.#waiting.rejectAll(error(false));
     for (const { writers } of this.#topics.values()) this.#closeWriters(writers.splice(0), error);
   }
 
@@ -236,7 +241,7 @@ export class Accumulator {
     const isFlushed = timeoutMs > 0 && (await this.#isFlushedWithin(timeoutMs, share));
     share.close();
     if (isFlushed) return;
-    this.#waiting.refuseAll(closedProducer(false), { share });
+    this.#waiting.rejectAll(closedProducer(false), { share });
     for (const writer of [...this.#idWriters.values()]) writer.failAll(closedProducer, share);
     for (const writer of [...this.#active]) writer.withdraw(share, closedProducer);
   }
@@ -255,14 +260,14 @@ export class Accumulator {
   async rest(): Promise<void> {
     assert(this.isIdle, 'only an accumulator without records rests');
     this.#detach();
-    await Promise.all([...this.#channels.values()].map((channel) => channel.rest()));
+    await Promise.all([...this.#channels.values()].map((channel) => channel.closeStream()));
     if (this.#stopListening === undefined) this.#deps.producers?.onRested(this);
   }
 
   #detach(): void {
     this.#stopListening?.();
     this.#linger.rest();
-    this.#stalls.rest();
+    this.#stalls.stopWatching();
     this.#expiry?.timer.cancel();
     this.#stopListening = this.#expiry = undefined;
   }
@@ -280,10 +285,10 @@ export class Accumulator {
     };
     for (const { view } of this.#topics.values())
       if (metadata.view.topic(view.name) !== view) this.#onDeleted(view);
-    this.#tellIfIdle();
+    this.#notifyIfIdle();
   }
 
-  #tellIfIdle(): void {
+  #notifyIfIdle(): void {
     if (this.isIdle && !this.#closed) this.#deps.producers?.onIdle(this);
   }
 
@@ -293,7 +298,7 @@ export class Accumulator {
   checked(record: PreparedRecord): PreparedRecord {
     if (this.#stopListening === undefined) this.#wake();
     const view = this.#topics.get(record.topic)?.view ?? this.#metadata.view.topic(record.topic);
-    return checkedRecord(record, view, this.#settings.maxRecordBytes);
+    return checkedRecordSize(record, view, this.#settings.maxRecordBytes);
   }
 
   /** Runs `submitAll`, which adds the records of one `send([...])`. Meanwhile, batches may exceed `batchBytes`. */
@@ -315,10 +320,12 @@ export class Accumulator {
     this.#metadata.checkNotFailed();
     if (this.#stopListening === undefined) this.#wake();
     if (handle !== undefined) handle.timestamp = record.timestamp;
-    const topic = this.#waiting.tryComplete(record) ? this.#topics.get(record.topic) : undefined;
+    const topic = this.#waiting.tryFillSchemaIds(record)
+      ? this.#topics.get(record.topic)
+      : undefined;
     const writer = topic && this.#writerOf(topic, record);
     if (writer !== undefined && !this.#waiting.mustWait(writer, record)) {
-      this.#place(writer, record, handle, undefined);
+      this.#appendToWriter(writer, record, handle, undefined);
       return;
     }
     if (handle === undefined) this.#checkOverfull(record);
@@ -326,7 +333,7 @@ export class Accumulator {
     this.#expireAt(deadlineMs);
     // Request the producer id now, in parallel with the lookup of the topic.
     if (writer === undefined) this.#identity?.get(undefined);
-    const kept = handle === undefined ? withOwnBytes(record) : record;
+    const kept = handle === undefined ? withCopiedBytes(record) : record;
     this.#waiting.add({ record: kept, handle, deadlineMs }, writer);
   }
 
@@ -337,17 +344,17 @@ export class Accumulator {
   #writerOf(topic: TopicState, record: PreparedRecord): PartitionWriter {
     const partition = choosePartition(topic, record);
     if (record.isForwarded === true)
-      checkForwarded(topic.view, record.key, partition, this.#ports.logger);
+      warnIfPartitionForwarded(topic.view, record.key, partition, this.#ports.logger);
     return topic.writers[partition] ?? this.#newWriter(topic, partition);
   }
 
   #needsIdWriter(writer: PartitionWriter, { id, key }: PreparedRecord): boolean {
     if (id !== undefined) return true;
-    return this.#idWriters.size > 0 && this.#idWriters.get(writer)?.holds(key) === true;
+    return this.#idWriters.size > 0 && this.#idWriters.get(writer)?.hasPendingKey(key) === true;
   }
 
   /** Hands a record to its writer. `deadlineMs` is undefined unless the record has waited. */
-  #place(
+  #appendToWriter(
     writer: PartitionWriter,
     record: PreparedRecord,
     handle: SendHandle | undefined,
@@ -357,7 +364,7 @@ export class Accumulator {
       writer.append(record, handle, deadlineMs);
       return;
     }
-    checkedRecord(record, undefined, this.#settings.maxRecordBytes);
+    checkedRecordSize(record, undefined, this.#settings.maxRecordBytes);
     const endMs = deadlineMs ?? this.#newDeadlineMs();
     (this.#idWriters.get(writer) ?? this.#newIdWriter(writer)).add(record, handle, endMs);
     this.#expireAt(endMs);
@@ -365,7 +372,7 @@ export class Accumulator {
 
   /** Counts a record that enters no batch now, so that records without a key still change their partition. */
   #countUnbatched({ topic, partition }: PartitionWriter, record: PreparedRecord): void {
-    this.#topics.get(topic)?.sticky.sealed(partition, roughSize(record));
+    this.#topics.get(topic)?.sticky.sealed(partition, estimateRecordSize(record));
   }
 
   #newWriter(topic: TopicState, partition: number): PartitionWriter {
@@ -375,8 +382,8 @@ export class Accumulator {
     return writer;
   }
 
-  #newIdWriter(writer: PartitionWriter): IdWriter {
-    const idWriter = new IdWriter(writer, {
+  #newIdWriter(writer: PartitionWriter): RecordIdWriter {
+    const idWriter = new RecordIdWriter(writer, {
       ...this.#context,
       connections: this.#deps.connections,
       busyPartitions: () => this.#idWriters.size,
@@ -388,14 +395,14 @@ export class Accumulator {
   }
 
   /** The writers that have unsettled records. */
-  #writers(): (PartitionWriter | IdWriter)[] {
+  #writers(): (PartitionWriter | RecordIdWriter)[] {
     return [...this.#active, ...this.#idWriters.values()];
   }
 
   #refuse(waiting: WaitingRecord, error: RelevoError): void {
     const { record, handle } = waiting;
     this.#deps.figures.recordsFailed++;
-    this.#tellIfIdle();
+    this.#notifyIfIdle();
     if (handle !== undefined) {
       handle.reject(error);
       return;
@@ -409,7 +416,7 @@ export class Accumulator {
   #checkOverfull(record: PreparedRecord): void {
     const { bufferBytes } = this.#settings;
     const pendingBytes = this.#space.usedBytes + this.#waiting.bytes;
-    if (pendingBytes + roughSize(record) <= bufferBytes * OVERFULL_FACTOR) return;
+    if (pendingBytes + estimateRecordSize(record) <= bufferBytes * OVERFULL_FACTOR) return;
     // A caller that has awaited `drained` is not to blame for the records of other topics.
     if (!this.#waiting.has(record.topic)) return;
     throw new RelevoError(
@@ -437,24 +444,24 @@ export class Accumulator {
     this.#expiry = { timer, atMs };
   }
 
-  #notSentError(obstacle: Obstacle): RelevoError {
+  #notSentError(obstacle: WaitReason): RelevoError {
     return new RelevoError(
       'DELIVERY_TIMED_OUT',
       `a record for topic "${obstacle.topic}" could not be sent within ${this.#settings.deliveryTimeoutMs} ms and was ` +
-        `dropped: ${this.#whyWaiting(obstacle)}`,
+        `dropped: ${this.#explainWait(obstacle)}`,
       { cause: obstacle.lastError },
     );
   }
 
-  #whyWaiting({ topic, writer, lastError }: Obstacle): string {
+  #explainWait({ topic, writer, lastError }: WaitReason): string {
     if (writer === undefined) {
       const what = this.#topics.has(topic) ? 'a schema' : 'the topic';
       return `${what} could not be looked up${lastError ? ` (${lastError.message})` : ''}`;
     }
     const ownBytes = writer.usage.bytes + writer.idUsage.bytes;
     const own = writer.isIdle
-      ? this.#idWriters.get(writer)?.whyLate
-      : `${writer.name}: ${writer.whyLate}`;
+      ? this.#idWriters.get(writer)?.delayReason
+      : `${writer.name}: ${writer.delayReason}`;
     return (
       `${writer.name} has no more room in the buffer: it holds ${ownBytes} bytes, all partitions hold ` +
       `${this.#space.usedBytes}, and bufferBytes is ${this.#settings.bufferBytes}${own ? `; ${own}` : this.whyLate()}`
@@ -464,15 +471,15 @@ export class Accumulator {
   /** Returns a suffix for error messages that says why records are delayed, or '' if that is unknown. */
   whyLate(): string {
     for (const writer of this.#active) {
-      if (writer.lastError !== undefined) return `; ${writer.name}: ${writer.whyLate}`;
+      if (writer.lastError !== undefined) return `; ${writer.name}: ${writer.delayReason}`;
     }
     return '';
   }
 
   /** Resolves when all records accepted so far have succeeded or failed. `share` limits this to one producer. */
-  #settledOf(share: Share | undefined): Deferred<void> {
+  #untilSettled(share: Share | undefined): Deferred<void> {
     const all = deferred<void>();
-    this.#waiting.onceGone({ share }, () => {
+    this.#waiting.whenAdmitted({ share }, () => {
       let left = 1;
       const settled = (): void => {
         if (--left === 0) all.resolve();
@@ -523,7 +530,7 @@ export class Accumulator {
     error: (outcomeUnknown: boolean) => RelevoError,
   ): void {
     if (this.#waiting.bytes > 0)
-      this.#waiting.refuseAll(error(false), { writers: new Set(writers.filter(Boolean)) });
+      this.#waiting.rejectAll(error(false), { writers: new Set(writers.filter(Boolean)) });
     for (const writer of writers) {
       if (writer === undefined) continue;
       this.#stalls.forget(writer);
@@ -534,7 +541,7 @@ export class Accumulator {
 
   #onSettled(writer: PartitionWriter): void {
     if (writer.isIdle) this.#active.delete(writer);
-    this.#tellIfIdle();
+    this.#notifyIfIdle();
     this.#waiting.admit();
   }
 
@@ -570,19 +577,19 @@ export class Accumulator {
 
   // ------------------------------------------------------------------------------------------- set-up
 
-  #newIdentity(): IdentitySource {
+  #newIdentity(): ProducerIdManager {
     const timeoutMs = this.#settings.deliveryTimeoutMs;
     const events = {
       onReady: () => this.#drainAll(),
       onFailed: (error: RelevoError) => this.#onIdentityFailed(error),
     };
-    return new IdentitySource(this.#deps, { timeoutMs }, events);
+    return new ProducerIdManager(this.#deps, { timeoutMs }, events);
   }
 
-  #newWaitingRoom(): WaitingRoom {
+  #newWaitingRecords(): WaitingRecords {
     const timeoutMs = this.#settings.deliveryTimeoutMs;
     const { signal } = this.#abort;
-    return new WaitingRoom(registryOf(this.#deps), this.#space, {
+    return new WaitingRecords(schemaRegistryOf(this.#deps), this.#space, {
       lookUp: (topic) => this.#metadata.waitForTopic(topic, { timeoutMs, signal }),
       onFound: (topic, view) => {
         if (this.#topics.has(topic)) return;
@@ -590,7 +597,7 @@ export class Accumulator {
         const latest = this.#metadata.view.topic(topic) ?? view;
         const writers: TopicState['writers'] = [];
         const isStalled = (partition: number): boolean => writers[partition]?.isStalled === true;
-        const sticky = new StickyPartition(this.#ports, this.#settings.batchBytes, isStalled);
+        const sticky = new StickyPartitioner(this.#ports, this.#settings.batchBytes, isStalled);
         const state = { view: latest, usage: { bytes: 0 }, sticky, writers };
         if (!this.#closed) this.#topics.set(topic, state);
       },
@@ -602,7 +609,7 @@ export class Accumulator {
       needsIdWriter: (writer, record) => this.#needsIdWriter(writer, record),
       onQueued: (writer, record) => this.#countUnbatched(writer, record),
       place: (writer, { record, handle, deadlineMs }) =>
-        this.#place(writer, record, handle, deadlineMs),
+        this.#appendToWriter(writer, record, handle, deadlineMs),
       refuse: (waiting, error) => this.#refuse(waiting, error),
       onShort: (writers) => {
         if (this.#space.isFull) this.#drainAll();
@@ -613,11 +620,11 @@ export class Accumulator {
 
   #newPool(): BufferPool {
     const { batchBytes } = this.#settings;
-    const sizes = new Set([batchBytes, grownBatchBytes(this.#settings)]);
+    const sizes = new Set([batchBytes, maxWaitingBatchBytes(this.#settings)]);
     return new BufferPool([...sizes].map(batchCapacity));
   }
 
-  #newContext(transactional: TransactionalIdentity | undefined): WriterContext {
+  #newContext(transactional: TransactionalIdentity | undefined): PartitionWriterContext {
     const { requestTimeoutMs, acks } = this.#settings;
     return {
       ports: this.#ports,
@@ -664,9 +671,9 @@ const closedProducer = (outcomeUnknown: boolean): RelevoError =>
   closedError('the producer', outcomeUnknown);
 
 function choosePartition({ view, sticky }: TopicState, record: PreparedRecord): number {
-  const partition = namedPartition(view, record);
+  const partition = explicitPartition(view, record);
   if (partition !== undefined) return partition;
   // The sends of one name keep their order, because they go to one partition.
   const key = record.key ?? (record.job && record.id);
-  return key === undefined ? sticky.get(view) : keyedPartition(key, view.partitionCount);
+  return key === undefined ? sticky.get(view) : partitionForKey(key, view.partitionCount);
 }

@@ -13,14 +13,14 @@ export class BufferPool {
   }
 
   /** A buffer of at least `size` bytes, not zeroed. */
-  take(size: number): Uint8Array {
+  acquire(size: number): Uint8Array {
     const found = this.#classes.find((candidate) => candidate.size >= size);
     if (found === undefined || size * 2 < found.size) return fresh(size);
     return found.free.pop() ?? fresh(found.size);
   }
 
   /** Returns a buffer to the pool. `bytes` must start at its beginning, and nobody else may still use it. */
-  give(bytes: Uint8Array): void {
+  release(bytes: Uint8Array): void {
     const length = bytes.buffer.byteLength;
     const found = this.#classes.find(({ size }) => size === length);
     if (found === undefined || found.free.length * length >= FREE_BYTES_MAX) return;

@@ -13,17 +13,26 @@ import { RpcError } from '@relevo/base/ports';
 import type { Logger } from '@relevo/base/ports';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import { nextTurn } from '@relevo/base/sleep';
-import { CANCELLED_ID, REPLACED_STATES, SEND_ONCE_RECORDS_MAX } from '@relevo/domain/record-ids';
+import {
+  CANCELLED_ID_WARNING,
+  REPLACED_STATES,
+  SEND_ONCE_RECORDS_MAX,
+} from '@relevo/domain/record-ids';
 import type { FieldInput } from '@relevo/record/batch-builder';
 import { ProduceService } from '@relevo/rpc/gen/client/produce';
 import type { RecordWithId, SendOnceOutcome } from '@relevo/rpc/gen/client/produce';
 import type { Connections } from '@relevo/client-connection/connections';
-import { RelevoError, brokerError, callError, isRetriable } from '@relevo/client-connection/errors';
+import {
+  RelevoError,
+  brokerError,
+  toRelevoError,
+  isRetriable,
+} from '@relevo/client-connection/errors';
 import type { RelevoErrorCode } from '@relevo/client-connection/errors';
 import { sleepUnlessAborted } from '@relevo/client-connection/waiting';
-import type { PartitionWriter, WriterContext } from './partition-writer.ts';
+import type { PartitionWriter, PartitionWriterContext } from './partition-writer.ts';
 import { keyHash } from './partitioner.ts';
-import { roughSize } from './prepared-record.ts';
+import { estimateRecordSize } from './prepared-record.ts';
 import type { PreparedRecord } from './prepared-record.ts';
 import type { SendHandle } from './producer-batch.ts';
 import type { Receipt, UnsentRecords } from './producer-options.ts';
@@ -70,7 +79,7 @@ interface KeyOrder {
   readonly held: Fifo<Entry>;
 }
 
-interface IdWriterContext extends WriterContext {
+interface IdWriterContext extends PartitionWriterContext {
   readonly connections: Connections;
   /** The number of the producer's partitions that have unsettled records with ids. */
   busyPartitions(): number;
@@ -80,7 +89,7 @@ interface IdWriterContext extends WriterContext {
   onEmpty(): void;
 }
 
-export class IdWriter {
+export class RecordIdWriter {
   /** The records that are neither settled nor in a batch, oldest first. */
   readonly #entries = new Set<Entry>();
   /** The records with ids that the next rounds take. */
@@ -103,8 +112,8 @@ export class IdWriter {
   }
 
   /** A message for the user that says why the records are delayed. */
-  get whyLate(): string {
-    const { name, whyLate } = this.#writer;
+  get delayReason(): string {
+    const { name, delayReason: whyLate } = this.#writer;
     if (this.#state === 'waitsForBatches') return `${name}: ${whyLate}`;
     return (
       this.#lastError?.message ??
@@ -120,7 +129,7 @@ export class IdWriter {
   }
 
   /** Whether a record with this key must be added here, to keep its order. */
-  holds(key: FieldInput): boolean {
+  hasPendingKey(key: FieldInput): boolean {
     return key !== null && this.#keys.has(keyHash(key));
   }
 
@@ -151,7 +160,7 @@ export class IdWriter {
       timestampMs: prepared.timestamp,
       partition: this.#writer.partition,
     };
-    let bytes = ENTRY_BYTES + roughSize(prepared);
+    let bytes = ENTRY_BYTES + estimateRecordSize(prepared);
     for (const { key, value } of record.headers) bytes += key.length + (value?.length ?? 0);
     const listeners: Entry['listeners'] = [];
     const onSettled: Entry['onSettled'] = (listener) => void listeners.push(listener);
@@ -178,7 +187,7 @@ export class IdWriter {
 
   /** Fails the records that are past their deadline; returns the next deadline. */
   expire(nowMs: number): number {
-    const message = `not acknowledged within ${this.#context.settings.deliveryTimeoutMs} ms: ${this.whyLate}`;
+    const message = `not acknowledged within ${this.#context.settings.deliveryTimeoutMs} ms: ${this.delayReason}`;
     for (const entry of this.#entries) {
       if (entry.deadlineMs > nowMs) break;
       const more = { outcomeUnknown: entry.attempts > 0, cause: this.#lastError };
@@ -252,7 +261,7 @@ export class IdWriter {
       const round = this.#nextRound();
       if (round.length === 0) continue;
       const batches = this.#writer.batches();
-      for (const batch of batches) this.#writer.makeDue(batch);
+      for (const batch of batches) this.#writer.endLinger(batch);
       this.#state = 'waitsForBatches';
       await Promise.all(batches.map((batch) => new Promise<void>((done) => batch.onSettled(done))));
       this.#state = 'sending';
@@ -290,7 +299,7 @@ export class IdWriter {
     if (batch) for (const listener of entry.listeners.splice(0)) batch.onSettled(listener);
     this.#remove(entry);
     // The record has waited long enough. Those that are released with it still join its batch.
-    if (batch?.due === false) this.#context.ports.timers.soon(() => this.#writer.makeDue(batch));
+    if (batch?.due === false) this.#context.ports.timers.soon(() => this.#writer.endLinger(batch));
     if (batch) batch.due = true;
   }
 
@@ -411,7 +420,7 @@ function reportJob(
 ): Pick<Receipt, 'isCancelled' | 'replaced'> | undefined {
   if (message !== '') logger.warn(message, { topic });
   if (isCancelled) {
-    logger.warn(CANCELLED_ID, { topic });
+    logger.warn(CANCELLED_ID_WARNING, { topic });
     return { isCancelled };
   }
   const replaced = REPLACED_STATES.find((state) => state === text);
@@ -419,11 +428,11 @@ function reportJob(
 }
 
 function errorOf(partition: string, cause: unknown): RelevoError {
-  if (!(cause instanceof RpcError)) return callError(partition, cause);
+  if (!(cause instanceof RpcError)) return toRelevoError(partition, cause);
   // A broker that knows no `jobId` misses the record's `id`.
   const lacksNames = cause.code === 'INVALID_REQUEST' && cause.message.includes('needs an id');
   const lacksIds = cause.status === 'UNIMPLEMENTED' && cause.code === undefined;
-  if (!lacksNames && !lacksIds) return callError(partition, cause);
+  if (!lacksNames && !lacksIds) return toRelevoError(partition, cause);
   const message = `a broker runs a version without ${lacksIds ? 'record ids' : 'jobId'}: upgrade all nodes first`;
   return new RelevoError('UNSUPPORTED_VERSION', message, { cause });
 }

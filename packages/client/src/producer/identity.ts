@@ -8,14 +8,14 @@ import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { ProducerIdentity } from '@relevo/client-core/partition-producer';
 import { ProduceService, initProducerIdRequest } from '@relevo/rpc/gen/client/produce';
 import type { Connections } from '@relevo/client-connection/connections';
-import { RelevoError, callError } from '@relevo/client-connection/errors';
+import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import type { Metadata } from '@relevo/client-connection/metadata';
 import type { SeenStarts } from '@relevo/client-connection/seen-starts';
 
 /** How long to wait for a producer id before asking another broker. It is short, as no batch can be sent yet. */
 const ATTEMPT_MS = 1_000;
 
-export interface IdentityEvents {
+export interface ProducerIdEvents {
   /** Called when a new producer id has arrived. */
   onReady(): void;
   /** Called when the request for a producer id has failed. */
@@ -27,10 +27,10 @@ interface IdentityDeps {
   readonly connections: Connections;
 }
 
-export class IdentitySource {
+export class ProducerIdManager {
   readonly #metadata: Metadata;
   readonly #seenStarts: SeenStarts;
-  readonly #events: IdentityEvents;
+  readonly #events: ProducerIdEvents;
   readonly #timeoutMs: number;
   #current: ProducerIdentity | undefined;
   /**
@@ -47,7 +47,7 @@ export class IdentitySource {
   constructor(
     { metadata, connections }: IdentityDeps,
     options: { readonly timeoutMs: number },
-    events: IdentityEvents,
+    events: ProducerIdEvents,
   ) {
     this.#metadata = metadata;
     this.#seenStarts = connections.seenStarts;
@@ -99,7 +99,7 @@ export class IdentitySource {
     this.#asking = true;
     const { clusterId } = this.#metadata.view;
     const made = await this.#request().catch((error: unknown) =>
-      callError('getting a producer id', error),
+      toRelevoError('getting a producer id', error),
     );
     this.#asking = false;
     if (signal.aborted) return;

@@ -86,7 +86,7 @@ export class Linger {
       const next = this.#queue.peek();
       if (next === undefined || (next.dueMs > nowMs && !isSending)) return;
       this.#queue.shift();
-      if (!next.writer.makeDue(next.batch) || isSending) continue;
+      if (!next.writer.endLinger(next.batch) || isSending) continue;
       isSending = true;
       // The next batches are sent early once `#inFlight` is empty. Drop older batches from that
       // set, or one stalled partition would make all others wait for the full linger time.

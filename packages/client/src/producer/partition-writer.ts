@@ -11,8 +11,8 @@ import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import type { TimerHandle } from '@relevo/base/ports';
 import { PartitionProducer } from '@relevo/client-core/partition-producer';
 import type {
-  Decision,
-  Pending,
+  BatchDecision,
+  UnsettledBatch,
   ProducerIdentity,
   RecordError,
 } from '@relevo/client-core/partition-producer';
@@ -22,15 +22,15 @@ import { produceResponse } from '@relevo/rpc/gen/client/produce';
 import type { ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import type { PartitionView, TopicView } from '@relevo/client-connection/cluster-view';
-import { RelevoError, brokerError, callError } from '@relevo/client-connection/errors';
+import { RelevoError, brokerError, toRelevoError } from '@relevo/client-connection/errors';
 import type { RelevoErrorCode } from '@relevo/client-connection/errors';
 import type { Metadata } from '@relevo/client-connection/metadata';
 import type { Figures } from '../figures.ts';
 import type { BufferPool } from './buffer-pool.ts';
 import type { BufferSpace, BufferUsage } from './buffer-space.ts';
 import type { CoarseClock } from './coarse-clock.ts';
-import type { IdentitySource } from './identity.ts';
-import type { BatchAttempt, ChannelUser, ProduceChannel } from './produce-channel.ts';
+import type { ProducerIdManager } from './identity.ts';
+import type { BatchAttempt, ProduceChannelListener, ProduceChannel } from './produce-channel.ts';
 import { tooLargeError } from './prepared-record.ts';
 import { ProducerBatch } from './producer-batch.ts';
 import type { PreparedRecord } from './prepared-record.ts';
@@ -45,13 +45,13 @@ export interface TransactionalIdentity {
   get(): ProducerIdentity | undefined;
 }
 
-export interface WriterContext {
+export interface PartitionWriterContext {
   readonly ports: ClientPorts;
   readonly metadata: Metadata;
   readonly figures: Figures;
   readonly settings: ProducerSettings;
   /** Undefined if the producer is not idempotent. */
-  readonly identity: Pick<IdentitySource, 'get'> | undefined;
+  readonly identity: Pick<ProducerIdManager, 'get'> | undefined;
   /** Undefined if the batches are not transactional. */
   readonly transactionalId: string | undefined;
   readonly deliver: DeliveryHandler;
@@ -75,7 +75,7 @@ export interface WriterContext {
 }
 
 type RecordFields = Pick<PreparedRecord, 'key' | 'value' | 'headers' | 'timestamp'>;
-type PendingBatch = Pending<ProducerBatch, ProduceResponse>;
+type PendingBatch = UnsettledBatch<ProducerBatch, ProduceResponse>;
 
 const CAPACITY_MIN = 1024;
 /** Extra bytes in a batch's buffer, so that the last record's overhead does not force the buffer to double. */
@@ -109,7 +109,7 @@ export const batchCapacity = (bytes: number): number =>
  * How large a batch may grow while it waits for in-flight batches. With compression, the limit
  * stays at `batchBytes`, because a compressed batch cannot be split if the broker rejects its size.
  */
-export const grownBatchBytes = ({
+export const maxWaitingBatchBytes = ({
   batchBytes,
   maxRecordBytes,
   compression,
@@ -118,15 +118,15 @@ export const grownBatchBytes = ({
     ? Math.max(batchBytes, Math.min(maxRecordBytes, batchBytes * GROWTH_FACTOR))
     : batchBytes;
 
-export class PartitionWriter implements ChannelUser {
+export class PartitionWriter implements ProduceChannelListener {
   readonly topic: string;
   readonly topicId: string;
   readonly partition: number;
   /** What the partition's batches take of the buffer. */
   readonly usage: BufferUsage;
-  /** What the partition's `IdWriter` takes. It is counted apart, because that can stall while batches move. */
+  /** What the partition's `RecordIdWriter` takes. It is counted apart, because that can stall while batches move. */
   readonly idUsage: BufferUsage;
-  readonly #context: WriterContext;
+  readonly #context: PartitionWriterContext;
   #channel: ProduceChannel | undefined;
   #open: ProducerBatch | undefined;
   /** Whether the first record of the open batch had waited before the batch began. */
@@ -148,7 +148,7 @@ export class PartitionWriter implements ChannelUser {
   constructor(
     { view, usage }: { readonly view: TopicView; readonly usage: BufferUsage['topic'] },
     partition: number,
-    context: WriterContext,
+    context: PartitionWriterContext,
   ) {
     this.topic = view.name;
     this.topicId = view.topicId;
@@ -165,7 +165,8 @@ export class PartitionWriter implements ChannelUser {
         this.#wasTooLarge ||= code === 'MESSAGE_TOO_LARGE';
         return batch.split() ?? this.#compressOversized(batch, code);
       },
-      reduce: (batch, errors, isInDoubt) => void this.#reduce(batch, errors, isInDoubt),
+      reduce: (batch, errors, isInDoubt) =>
+        void this.#removeInvalidRecords(batch, errors, isInDoubt),
     });
   }
 
@@ -212,7 +213,7 @@ export class PartitionWriter implements ChannelUser {
   }
 
   /** A message for the user that says why this partition's records are delayed, and how to fix that. */
-  get whyLate(): string {
+  get delayReason(): string {
     const last = this.#lastError;
     if (last !== undefined) {
       const remedy = REMEDIES[last.code] ?? 'send again later, or raise deliveryTimeoutMs';
@@ -283,7 +284,7 @@ export class PartitionWriter implements ChannelUser {
   }
 
   /** Ends a batch's linger time, and tries to send it. Returns true if this call has closed the batch for sending. */
-  makeDue(batch: ProducerBatch): boolean {
+  endLinger(batch: ProducerBatch): boolean {
     batch.due = true;
     if (this.#open !== batch) return false;
     this.drain();
@@ -308,7 +309,7 @@ export class PartitionWriter implements ChannelUser {
         return;
       }
       const channel = (this.#channel = this.#context.channel(address));
-      if (!channel.accepts(this)) return;
+      if (!channel.canSend(this)) return;
       if (producer.next === undefined && open !== undefined) this.#seal(open);
       if (producer.next?.isPacked !== true) return;
       this.#transmit(channel, view);
@@ -325,7 +326,7 @@ export class PartitionWriter implements ChannelUser {
   }
 
   onBroken(attempt: BatchAttempt): void {
-    if (!this.#producer.broken(attempt)) return;
+    if (!this.#producer.requeueAfterDisconnect(attempt)) return;
     const message = 'the connection to the leader broke, or the leader did not answer in time';
     this.#lastError ??= new RelevoError('NO_BROKER', message);
     this.drain();
@@ -335,10 +336,10 @@ export class PartitionWriter implements ChannelUser {
   onLeader(view: PartitionView): void {
     const { metadata } = this.#context;
     const isNews = this.#sentEpoch === undefined || view.leaderEpoch > this.#sentEpoch;
-    if (isNews) this.#producer.sendAgain();
+    if (isNews) this.#producer.requeueForNewLeader();
     this.#failedInARow = 0;
     const address = this.isIdle ? undefined : metadata.leaderAddress(view);
-    if (address !== undefined) this.#context.channel(address).hurry();
+    if (address !== undefined) this.#context.channel(address).endBackoff();
     this.retryNow();
   }
 
@@ -356,7 +357,7 @@ export class PartitionWriter implements ChannelUser {
       const late = this.#producer.queue.find(({ batch }) => batch.deadlineMs <= nowMs);
       if (late === undefined) break;
       this.#giveUp(late, this.#timedOut(late));
-      for (const decision of this.#producer.decideAnswered()) this.#follow(decision);
+      for (const decision of this.#producer.processResponses()) this.#applyDecision(decision);
     }
     this.drain();
     return this.batches().reduce((next, { deadlineMs }) => Math.min(next, deadlineMs), Infinity);
@@ -388,7 +389,7 @@ export class PartitionWriter implements ChannelUser {
       if (pending === queue[0] || pending.numbers === undefined)
         this.#giveUp(pending, error(pending.isInDoubt));
     }
-    for (const decision of this.#producer.decideAnswered()) this.#follow(decision);
+    for (const decision of this.#producer.processResponses()) this.#applyDecision(decision);
     const unknown = error(true);
     for (const batch of this.batches()) batch.rejectSendsOf(share, unknown);
     this.drain();
@@ -411,7 +412,7 @@ export class PartitionWriter implements ChannelUser {
     const deadlineMs = givenDeadlineMs ?? createdMs + settings.deliveryTimeoutMs;
     this.#hasOpenWaited = givenDeadlineMs !== undefined;
     const { topic, partition } = this;
-    const builder = new BatchBuilder(this.#capacity, (size) => pool.take(size));
+    const builder = new BatchBuilder(this.#capacity, (size) => pool.acquire(size));
     const needsTokens = settings.receiptTokens;
     return new ProducerBatch({ topic, partition, createdMs, deadlineMs, needsTokens }, builder);
   }
@@ -430,7 +431,7 @@ export class PartitionWriter implements ChannelUser {
     const { settings } = this.#context;
     const isBacklogged = this.#producer.queue.length >= settings.maxInFlight;
     const takesArray = settings.growsForArrays && !this.#wasTooLarge && this.#context.isInArray();
-    return isBacklogged || takesArray ? grownBatchBytes(settings) : settings.batchBytes;
+    return isBacklogged || takesArray ? maxWaitingBatchBytes(settings) : settings.batchBytes;
   }
 
   #seal(batch: ProducerBatch): void {
@@ -439,7 +440,7 @@ export class PartitionWriter implements ChannelUser {
     this.#open = undefined;
     this.#producer.add(batch);
     // Expect the next batch to be about as large.
-    this.#capacity = batchCapacity(Math.min(batch.sizeInBytes, grownBatchBytes(settings)));
+    this.#capacity = batchCapacity(Math.min(batch.sizeInBytes, maxWaitingBatchBytes(settings)));
     if (settings.compression !== 'none') void this.#pack(batch, settings.compression);
     this.#context.onSealed(this, batch);
   }
@@ -462,7 +463,7 @@ export class PartitionWriter implements ChannelUser {
     this.drain();
   }
 
-  async #reduce(
+  async #removeInvalidRecords(
     batch: ProducerBatch,
     errors: readonly RecordError[],
     isInDoubt: boolean,
@@ -476,7 +477,7 @@ export class PartitionWriter implements ChannelUser {
       await batch.rebuild(indexes, this.#context.ports.codecs);
     } catch (error) {
       const pending = this.#producer.queue.find((each) => each.batch === batch);
-      if (pending) this.#giveUp(pending, callError(this.name, error, pending.isInDoubt));
+      if (pending) this.#giveUp(pending, toRelevoError(this.name, error, pending.isInDoubt));
     }
     this.drain();
   }
@@ -500,8 +501,8 @@ export class PartitionWriter implements ChannelUser {
   #hasIdentity(): boolean {
     const producer = this.#producer;
     if (!producer.needsIdentity) return true;
-    const identity = this.#context.identity?.get(producer.spentId);
-    if (identity !== undefined) producer.identify(identity);
+    const identity = this.#context.identity?.get(producer.exhaustedProducerId);
+    if (identity !== undefined) producer.setProducerId(identity);
     return identity !== undefined;
   }
 
@@ -526,10 +527,15 @@ export class PartitionWriter implements ChannelUser {
   }
 
   #apply(attempt: BatchAttempt, answer: ProduceResponse): void {
-    for (const decision of this.#producer.answered(attempt, answer)) this.#follow(decision);
+    for (const decision of this.#producer.answered(attempt, answer)) this.#applyDecision(decision);
   }
 
-  #follow({ kind, pending, code, answer }: Decision<ProducerBatch, ProduceResponse>): void {
+  #applyDecision({
+    kind,
+    pending,
+    code,
+    answer,
+  }: BatchDecision<ProducerBatch, ProduceResponse>): void {
     const { metadata, ports } = this.#context;
     switch (kind) {
       case 'written':
@@ -595,7 +601,7 @@ export class PartitionWriter implements ChannelUser {
       ? `${attempts} ${attempts === 1 ? 'attempt was' : 'attempts were'} not acknowledged, so the records may be in the log${advice}`
       : 'the records were not written and will not be';
     const cause = this.#lastError;
-    const message = `${this.name}: not acknowledged within ${deliveryTimeoutMs} ms; ${outcome}; ${this.whyLate}`;
+    const message = `${this.name}: not acknowledged within ${deliveryTimeoutMs} ms; ${outcome}; ${this.delayReason}`;
     return new RelevoError('DELIVERY_TIMED_OUT', message, { outcomeUnknown: isInDoubt, cause });
   }
 
@@ -605,10 +611,10 @@ export class PartitionWriter implements ChannelUser {
     this.#context.onWritten(this);
     const bytes = batch.sizeInBytes - batch.removedBytes;
     figures.acknowledged(batch.recordCount, bytes, this.#writtenMs - batch.createdMs);
-    const tokens = batch.tokens(this.topicId, answer, ports.crc32c);
+    const tokens = batch.receiptTokens(this.topicId, answer, ports.crc32c);
     // Reuse the buffer only if its one send was answered. Otherwise gRPC may still be reading it.
     const isOurs = attempts === 1 && settings.acks !== 0;
-    if (batch.bytes !== undefined && isOurs) pool.give(batch.bytes);
+    if (batch.bytes !== undefined && isOurs) pool.release(batch.bytes);
     batch.succeed(answer, deliver, tokens);
     this.#free(batch);
   }

@@ -21,7 +21,7 @@ const STALLED_SKIPS_MAX = 64;
  * Returns the record's explicit partition, or the one that the user's partitioner picks, or
  * undefined if neither gives one. Throws if the topic has no such partition.
  */
-export function namedPartition(
+export function explicitPartition(
   { name, partitionCount }: TopicView,
   record: PartitionChoice,
 ): number | undefined {
@@ -37,20 +37,20 @@ export function namedPartition(
 export const keyHash = (key: Uint8Array | string): number =>
   typeof key === 'string' ? (murmur2OfAscii(key) ?? murmur2(utf8Encode(key))) : murmur2(key);
 
-export const keyedPartition = (key: Uint8Array | string, partitionCount: number): number =>
+export const partitionForKey = (key: Uint8Array | string, partitionCount: number): number =>
   partitionForHash(keyHash(key), partitionCount);
 
 const warnedTopics = new WeakSet<TopicView>();
 
 /** Warns, once per topic, if a consumed record is produced with its old `partition` although its key maps elsewhere. */
-export function checkForwarded(
+export function warnIfPartitionForwarded(
   topic: TopicView,
   key: Uint8Array | string | null,
   partition: number,
   logger: Logger,
 ): void {
   if (key === null || warnedTopics.has(topic)) return;
-  const partitionOfKey = keyedPartition(key, topic.partitionCount);
+  const partitionOfKey = partitionForKey(key, topic.partitionCount);
   if (partition === partitionOfKey) return;
   warnedTopics.add(topic);
   logger.warn(
@@ -69,7 +69,7 @@ export const STICKY_MAX_MS = 100;
  * others. With little traffic the partition changes after a time limit, so that all partitions get records.
  * A stalled partition is left out, if another one is not stalled.
  */
-export class StickyPartition {
+export class StickyPartitioner {
   readonly #random: Random;
   readonly #clock: Clock;
   readonly #batchBytes: number;

@@ -7,18 +7,18 @@ import { RECORD_ID_LENGTH_MAX } from '@relevo/domain/record-ids';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { FieldInput, HeaderInput } from '@relevo/record/batch-builder';
 import { TIMESTAMP_MAX_MS } from '@relevo/record/batch-header';
-import { SCHEMA_ID_HEADERS, frameHead, framed } from '@relevo/schema/framing';
+import { SCHEMA_ID_HEADERS, encodeFrameHeader, framed } from '@relevo/schema/framing';
 import type { TopicView } from '@relevo/client-connection/cluster-view';
 import { RelevoError } from '@relevo/client-connection/errors';
-import { foreignNameHint } from '@relevo/client-connection/foreign-names';
+import { unknownOptionHint } from '@relevo/client-connection/foreign-names';
 import {
-  invalid,
+  invalidArgument,
   serializersOf,
-  unknownName,
-  wholeWithin,
+  unknownOptionError,
+  checkedInteger,
 } from '@relevo/client-connection/options';
-import type { NamesOf } from '@relevo/client-connection/options';
-import { inputFor, warnOfConversion } from '../schemas/forwarding.ts';
+import type { OptionNames } from '@relevo/client-connection/options';
+import { valueToEncode, warnOfDoubleTransform } from '../schemas/forwarding.ts';
 import type { Readings } from '../schemas/forwarding.ts';
 import { canonicalKeyOf } from '../schemas/keys.ts';
 import type { Keyed } from '../schemas/keys.ts';
@@ -28,7 +28,7 @@ import { bytes as bytesSerializer } from '../serializers.ts';
 import type { Serializer } from '../serializers.ts';
 import type { CoarseClock } from './coarse-clock.ts';
 import { warnOfEarlyDelivery } from './early-delivery.ts';
-import { namedPartition } from './partitioner.ts';
+import { explicitPartition } from './partitioner.ts';
 import type { PartitionChoice } from './partitioner.ts';
 import type { SendHandle } from './producer-batch.ts';
 import type {
@@ -76,11 +76,11 @@ const RECORD_OVERHEAD_BYTES = 24;
 const NO_GUID = '0'.repeat(32);
 const PARTITION_MAX = 2 ** 31 - 1;
 
-export const roughSize = (record: PreparedRecord): number =>
+export const estimateRecordSize = (record: PreparedRecord): number =>
   (record.key?.length ?? 0) + (record.value?.length ?? 0) + RECORD_OVERHEAD_BYTES;
 
 /** Returns a record with its own copy of the bytes, so that the application may reuse its buffers. */
-export function withOwnBytes(record: PreparedRecord): PreparedRecord {
+export function withCopiedBytes(record: PreparedRecord): PreparedRecord {
   const copy = <Data extends FieldInput>(data: Data): Data | Uint8Array =>
     data instanceof Uint8Array ? new Uint8Array(data) : data;
   const headers = record.headers.map(([name, value]): HeaderInput => [name, copy(value)]);
@@ -93,7 +93,7 @@ const EMPTY = new BatchBuilder();
  * Throws MESSAGE_TOO_LARGE if the record exceeds `maxRecordBytes`. If the topic's metadata (`view`)
  * is known, it also runs the user's partitioner, and throws if the partition does not exist.
  */
-export function checkedRecord(
+export function checkedRecordSize(
   record: PreparedRecord,
   view: TopicView | undefined,
   maxRecordBytes: number,
@@ -103,7 +103,7 @@ export function checkedRecord(
     throw tooLargeError(`topic "${topic}"`, maxRecordBytes);
   }
   if (view === undefined) return record;
-  const partition = namedPartition(view, record);
+  const partition = explicitPartition(view, record);
   return record.choose === undefined ? record : { ...record, partition, choose: undefined };
 }
 
@@ -150,21 +150,22 @@ export class RecordPreparer<Key, Value> {
 
   /** Like `prepare`, but allows the field `id`, for records outside of transactions. */
   prepareWithId(input: AnyRecord<Key, Value>, read?: Readings): PreparedRecord {
-    const record = this.untraced(input, read);
+    const record = this.prepareUntraced(input, read);
     return this.#tracing === undefined ? record : this.#tracing.prepared(record);
   }
 
   /** Like `prepare`, but leaves no room for trace headers. */
-  untraced(input: AnyRecord<Key, Value>, read?: Readings): PreparedRecord {
-    return isDefined(input) ? this.#defined(input, read) : this.#named(input);
+  prepareUntraced(input: AnyRecord<Key, Value>, read?: Readings): PreparedRecord {
+    return isDefined(input) ? this.#prepareTyped(input, read) : this.#prepareUntyped(input);
   }
 
-  #defined(input: DefinedRecord, read: Readings | undefined): PreparedRecord {
+  #prepareTyped(input: DefinedRecord, read: Readings | undefined): PreparedRecord {
     const { topic, key, value, ...rest } = input;
-    const record = this.#named({ ...rest, topic: topic.name });
+    const record = this.#prepareUntyped({ ...rest, topic: topic.name });
     // The cast is needed because a `defineTopic` topic has its own key and value types.
     const choose =
-      record.choose && this.#chooser({ ...input, topic: topic.name } as ProducerRecord<Key, Value>);
+      record.choose &&
+      this.#partitionChooser({ ...input, topic: topic.name } as ProducerRecord<Key, Value>);
     return Object.assign(
       record,
       encodeRecord(topic, { key, value, headers: record.headers }, read),
@@ -174,7 +175,7 @@ export class RecordPreparer<Key, Value> {
     );
   }
 
-  #named(input: ProducerRecord<Key, Value>): PreparedRecord {
+  #prepareUntyped(input: ProducerRecord<Key, Value>): PreparedRecord {
     checkFields(input);
     const { topic, key, value, headers, partition, deliverAt } = input;
     const timestamp = input.timestamp ?? this.#clock.nowMs();
@@ -198,12 +199,12 @@ export class RecordPreparer<Key, Value> {
       id: job?.jobId ?? (input.id === undefined ? undefined : idOf(input)),
       job,
       partition,
-      choose: partition === undefined ? this.#chooser(input) : undefined,
+      choose: partition === undefined ? this.#partitionChooser(input) : undefined,
       isForwarded: partition !== undefined && 'offset' in input,
     };
   }
 
-  #chooser(input: ProducerRecord<Key, Value>): PreparedRecord['choose'] {
+  #partitionChooser(input: ProducerRecord<Key, Value>): PreparedRecord['choose'] {
     const partitioner = this.#partitioner;
     if (partitioner === undefined) return undefined;
     return (partitionCount) => {
@@ -217,7 +218,7 @@ export class RecordPreparer<Key, Value> {
         throw new RelevoError('INVALID_ARGUMENT', message, { cause: error });
       }
       if (partition === undefined || partition === null) return undefined;
-      return wholeWithin('the result of the partitioner', partition, 0, partitionCount - 1);
+      return checkedInteger('the result of the partitioner', partition, 0, partitionCount - 1);
     };
   }
 }
@@ -244,12 +245,12 @@ export function encodeRecord(
     if (headers.length > 0) headers = headers.filter(([each]) => each !== header);
     if (schema === undefined || (record[name] === null && isNullable)) return plain;
     try {
-      const input = inputFor(part, data, definition, read) as never;
+      const input = valueToEncode(part, data, definition, read) as never;
       const payload = (name === 'key' && schema.encodeAsSent?.(input)) || schema.encode(input);
-      warnOfConversion(definition, part, data, payload);
+      warnOfDoubleTransform(definition, part, data, payload);
       if (name === 'key') canonicalKey = canonicalKeyOf(schema, input);
       if (definition.schemaIdIn === 'payload') return framed(0, payload);
-      headers = [...headers, [header, frameHead(NO_GUID, payload.message)]];
+      headers = [...headers, [header, encodeFrameHeader(NO_GUID, payload.message)]];
       return payload.bytes;
     } catch (cause) {
       const hint = name === 'value' && record.value === null ? TOMBSTONE_HINT : '';
@@ -266,7 +267,7 @@ export function encodeRecord(
   };
 }
 
-const FIELDS: NamesOf<ProducerRecord<never, never>> = {
+const FIELDS: OptionNames<ProducerRecord<never, never>> = {
   topic: true,
   key: true,
   value: true,
@@ -306,21 +307,21 @@ function isField(name: string): boolean {
 /** Validates a record's field names, topic and partition. It runs for every record, so it avoids allocations. */
 function checkFields<Key, Value>(input: ProducerRecord<Key, Value>): void {
   if (typeof input !== 'object' || input === null || Array.isArray(input)) {
-    throw invalid('a record', 'an object with { topic, key, value }', input);
+    throw invalidArgument('a record', 'an object with { topic, key, value }', input);
   }
   for (const name in input) {
     if (isField(name) || !Object.hasOwn(input, name)) continue;
-    throw unknownName(
+    throw unknownOptionError(
       'a record has no field',
       name,
       Object.keys(FIELDS),
-      foreignNameHint('record', name),
+      unknownOptionHint('record', name),
     );
   }
   const { topic, partition } = input;
   if (typeof topic !== 'string' || topic === '')
-    throw invalid('topic', 'a non-empty string', topic);
-  if (partition !== undefined) wholeWithin('partition', partition, 0, PARTITION_MAX);
+    throw invalidArgument('topic', 'a non-empty string', topic);
+  if (partition !== undefined) checkedInteger('partition', partition, 0, PARTITION_MAX);
 }
 
 /** A class may have a getter `id` for its own purposes. Earlier releases ignore it, and so does this. */
@@ -329,7 +330,7 @@ const ownField = (input: object, name: 'id' | 'jobId' | 'replaceIn'): unknown =>
 
 function idOf(input: object): string | undefined {
   const id = ownField(input, 'id');
-  return id === undefined ? undefined : checkedId('id', id);
+  return id === undefined ? undefined : checkedRecordId('id', id);
 }
 
 function jobOf(input: object): { readonly jobId: string; readonly replaceIn: string } | undefined {
@@ -343,14 +344,14 @@ function jobOf(input: object): { readonly jobId: string; readonly replaceIn: str
     throw new RelevoError('INVALID_ARGUMENT', message);
   }
   if (queue !== undefined && (typeof queue !== 'string' || queue === ''))
-    throw invalid('replaceIn', "the name of the queue, which is its workers' group", queue);
-  return { jobId: checkedId('jobId', jobId), replaceIn: queue ?? '' };
+    throw invalidArgument('replaceIn', "the name of the queue, which is its workers' group", queue);
+  return { jobId: checkedRecordId('jobId', jobId), replaceIn: queue ?? '' };
 }
 
-export function checkedId(name: 'id' | 'jobId', id: unknown): string {
+export function checkedRecordId(name: 'id' | 'jobId', id: unknown): string {
   const text = typeof id === 'bigint' || Number.isSafeInteger(id) ? String(id) : id;
   if (typeof text !== 'string' || text === '' || text.length > RECORD_ID_LENGTH_MAX)
-    throw invalid(
+    throw invalidArgument(
       name,
       `a string of 1 to ${RECORD_ID_LENGTH_MAX} characters, or a whole number below 2^53`,
       id,
@@ -394,7 +395,7 @@ function withDeliverAt(
 ): readonly HeaderInput[] {
   const ms = typeof deliverAt === 'object' ? Number(deliverAt) : deliverAt;
   if (!Number.isFinite(ms) || ms < 0 || ms > timestamp + DELAY_MAX_MS) {
-    throw invalid(
+    throw invalidArgument(
       'deliverAt',
       "a Date or ms since 1970, at most 30 days after the record's timestamp",
       deliverAt,
@@ -407,12 +408,12 @@ function withDeliverAt(
 export function headerInputs(headers: RecordHeaders): readonly HeaderInput[] {
   // The entries of a Map are not properties, so they would be ignored silently.
   if (!isList(headers) && Object.prototype.toString.call(headers) !== '[object Object]') {
-    throw invalid('headers', 'an object or a list of [name, value]', headers);
+    throw invalidArgument('headers', 'an object or a list of [name, value]', headers);
   }
   const entries = isList(headers) ? headers : Object.entries(headers);
   return entries.map((entry): HeaderInput => {
     if (!Array.isArray(entry) || entry.length !== 2 || typeof entry[0] !== 'string') {
-      throw invalid('a header', '[name, value]', entry);
+      throw invalidArgument('a header', '[name, value]', entry);
     }
     const [name, value] = entry as readonly [string, unknown];
     checkedText(name, 'name of a header');

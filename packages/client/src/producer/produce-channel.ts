@@ -9,10 +9,10 @@ import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, TimerHandle } from '@relevo/base/ports';
 import { ProduceService, produceResponse } from '@relevo/rpc/gen/client/produce';
 import type { ProduceRequest, ProduceResponse } from '@relevo/rpc/gen/client/produce';
-import type { Attempt } from '@relevo/client-core/partition-producer';
+import type { ProduceAttempt } from '@relevo/client-core/partition-producer';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import type { Connections } from '@relevo/client-connection/connections';
-import { isLoginRefusal } from '@relevo/client-connection/errors';
+import { isAuthenticationFailure } from '@relevo/client-connection/errors';
 import { deferred, isDoneWithin } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
 import type { ProducerBatch } from './producer-batch.ts';
@@ -24,10 +24,10 @@ const GRACE_MS = 1_000;
 /** With acks "none", `close` allows the broker at least this long to read the last produce requests. */
 const CLOSE_WAIT_MS = 500;
 
-export type BatchAttempt = Attempt<ProducerBatch, ProduceResponse>;
+export type BatchAttempt = ProduceAttempt<ProducerBatch, ProduceResponse>;
 
 /** The callbacks through which a produce stream reports to the sender of a batch. */
-export interface ChannelUser {
+export interface ProduceChannelListener {
   onAnswer(attempt: BatchAttempt, answer: ProduceResponse): void;
   onBroken(attempt: BatchAttempt): void;
   /** The channel accepts requests again. */
@@ -35,13 +35,13 @@ export interface ChannelUser {
 }
 
 interface SentBatch {
-  readonly user: ChannelUser;
+  readonly user: ProduceChannelListener;
   readonly attempt: BatchAttempt;
   readonly sentMs: number;
   readonly bytes: number;
 }
 
-export interface ChannelOptions {
+export interface ProduceChannelOptions {
   readonly requestTimeoutMs: number;
   /** Whether the broker responds to produce requests. It does not with acks "none". */
   readonly answered: boolean;
@@ -53,9 +53,9 @@ export class ProduceChannel {
   readonly address: string;
   readonly #ports: ClientPorts;
   readonly #connections: Connections;
-  readonly #options: ChannelOptions;
+  readonly #options: ProduceChannelOptions;
   readonly #sent = new Map<number, SentBatch>();
-  readonly #waiting = new Set<ChannelUser>();
+  readonly #waiting = new Set<ProduceChannelListener>();
   #stream: MessageStream<ProduceRequest> | undefined;
   #nextCorrelationId = 1;
   #isFull = false;
@@ -72,7 +72,7 @@ export class ProduceChannel {
     address: string,
     ports: ClientPorts,
     connections: Connections,
-    options: ChannelOptions,
+    options: ProduceChannelOptions,
   ) {
     this.address = address;
     this.#ports = ports;
@@ -86,7 +86,7 @@ export class ProduceChannel {
   }
 
   /** Whether a request can be sent now. If not, `onChannelReady` is called later. */
-  accepts(user: ChannelUser): boolean {
+  canSend(user: ProduceChannelListener): boolean {
     if (this.#closed) return false;
     if (!this.#isFull && this.#reopenTimer === undefined && this.#ending === undefined) return true;
     this.#waiting.add(user);
@@ -94,16 +94,16 @@ export class ProduceChannel {
   }
 
   /** Ends the backoff, because the broker is known to be back. */
-  hurry(): void {
+  endBackoff(): void {
     if (this.#reopenTimer === undefined) return;
     this.#reopenTimer.cancel();
     this.#reopenTimer = undefined;
     this.#wake();
   }
 
-  /** Sends a produce request. Call it only after `accepts` has returned true. */
+  /** Sends a produce request. Call it only after `canSend` has returned true. */
   send(
-    user: ChannelUser,
+    user: ProduceChannelListener,
     attempt: BatchAttempt,
     request: Omit<ProduceRequest, 'correlationId'>,
   ): void {
@@ -112,7 +112,7 @@ export class ProduceChannel {
     if (this.#options.answered) {
       const sentMs = this.#ports.clock.monotonicMs();
       this.#sent.set(correlationId, { user, attempt, sentMs, bytes: request.batch.length });
-      this.#watchdog ??= this.#watchFor(LATE_MS);
+      this.#watchdog ??= this.#startWatchdog(LATE_MS);
     }
     if (!stream.send({ correlationId, ...request })) this.#isFull = true;
   }
@@ -123,14 +123,14 @@ export class ProduceChannel {
    */
   async close(timeoutMs: number): Promise<void> {
     this.#closed = true;
-    const ended = this.rest();
+    const ended = this.closeStream();
     if (this.#ending === undefined) return;
     const waitMs = Math.max(CLOSE_WAIT_MS, Math.min(timeoutMs, this.#options.requestTimeoutMs));
     await isDoneWithin(this.#ports.timers, this.#connections.allowing(waitMs), ended);
   }
 
   /** Closes the stream; the next request reopens it. With acks "none", waits until the broker has read all requests. */
-  async rest(): Promise<void> {
+  async closeStream(): Promise<void> {
     this.#reopenTimer?.cancel();
     this.#watchdog?.cancel();
     this.#reopenTimer = this.#watchdog = undefined;
@@ -144,7 +144,7 @@ export class ProduceChannel {
     await this.#ending?.promise;
   }
 
-  #onRested(): void {
+  #onStreamClosed(): void {
     this.#ending?.resolve();
     this.#ending = undefined;
     this.#wake();
@@ -154,7 +154,7 @@ export class ProduceChannel {
     const channel = this.#connections.channel(this.address);
     const stream: MessageStream<ProduceRequest> = channel.open(ProduceService.stream, {
       onMessage: (answer) => {
-        if (this.#stream === stream) this.#onAnswer(answer);
+        if (this.#stream === stream) this.#onResponse(answer);
       },
       onDrain: () => {
         if (this.#stream !== stream) return;
@@ -163,14 +163,14 @@ export class ProduceChannel {
       },
       onEnd: (error) => {
         if (this.#stream === stream) this.#onEnd(error);
-        else if (this.#ending !== undefined) this.#onRested();
+        else if (this.#ending !== undefined) this.#onStreamClosed();
       },
     });
     this.#stream = stream;
     return stream;
   }
 
-  #onAnswer(answer: ProduceResponse): void {
+  #onResponse(answer: ProduceResponse): void {
     this.#connections.leaderAnswered(this.address);
     this.#failedInARow = 0;
     if (answer.throttleTimeMs !== undefined) this.#throttle(answer.throttleTimeMs);
@@ -200,7 +200,7 @@ export class ProduceChannel {
     const [largest] = isRefused ? broken.toSorted((a, b) => b.bytes - a.bytes) : [];
     for (const sent of broken) {
       if (sent === largest) sent.user.onAnswer(sent.attempt, tooLargeFor(address, sent.bytes));
-      else if (error !== undefined && isLoginRefusal(error))
+      else if (error !== undefined && isAuthenticationFailure(error))
         sent.user.onAnswer(sent.attempt, loginRefusal(error));
       else sent.user.onBroken(sent.attempt);
     }
@@ -225,7 +225,7 @@ export class ProduceChannel {
     for (const user of waiting) user.onChannelReady();
   }
 
-  #watchFor(ms: number): TimerHandle {
+  #startWatchdog(ms: number): TimerHandle {
     return this.#ports.timers.after(ms, () => {
       this.#watchdog = undefined;
       const [oldest] = this.#sent.values();
@@ -236,7 +236,7 @@ export class ProduceChannel {
       if (ageMs < limitMs) {
         // Refresh the metadata: a leader that has lost contact with the cluster just never answers.
         if (ageMs >= LATE_MS) this.#options.onTrouble();
-        this.#watchdog = this.#watchFor(Math.min(LATE_MS, limitMs - ageMs));
+        this.#watchdog = this.#startWatchdog(Math.min(LATE_MS, limitMs - ageMs));
         return;
       }
       const error = new RpcError('DEADLINE_EXCEEDED', `no answer for ${Math.round(ageMs)} ms`);

@@ -9,10 +9,10 @@ import type { FieldInput, HeaderInput } from '@relevo/record/batch-builder';
 import { patchProducer, readBatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs, CompressionType } from '@relevo/record/compression';
-import { tokensOf } from '@relevo/record/receipt-token';
+import { receiptTokensOf } from '@relevo/record/receipt-token';
 import { RecordCursor, decodeRecords, recordsSection } from '@relevo/record/records';
 import type { Crc32c } from '@relevo/base/ports';
-import type { BatchNumbers } from '@relevo/client-core/partition-producer';
+import type { BatchProducerFields } from '@relevo/client-core/partition-producer';
 import type { ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import type { RelevoError } from '@relevo/client-connection/errors';
 import type { Delivery, Receipt } from './producer-options.ts';
@@ -42,7 +42,7 @@ export class ProducerBatch {
   bytes: Uint8Array | undefined;
   /** The size of the records that were taken out because the broker rejected them. `sizeInBytes` still counts them. */
   removedBytes = 0;
-  #numbers: BatchNumbers | undefined;
+  #numbers: BatchProducerFields | undefined;
   #builder: BatchBuilder | undefined;
   #compressed: { type: CompressionType; records: Uint8Array } | undefined;
   /** The uncompressed records of a compressed batch, kept only to compute receipt tokens. */
@@ -56,7 +56,7 @@ export class ProducerBatch {
   #settled = false;
   readonly #settledListeners: (() => void)[] = [];
 
-  constructor(place: BatchPlace, builder: BatchBuilder) {
+  constructor(place: BatchPlacement, builder: BatchBuilder) {
     this.topic = place.topic;
     this.partition = place.partition;
     this.createdMs = place.createdMs;
@@ -133,7 +133,7 @@ export class ProducerBatch {
   }
 
   /** Encodes the batch with the producer id, epoch and sequence in `numbers` (undefined without idempotence). */
-  encode(numbers: BatchNumbers | undefined, crc32c: Crc32c): Uint8Array {
+  encode(numbers: BatchProducerFields | undefined, crc32c: Crc32c): Uint8Array {
     if (this.bytes === undefined) {
       this.bytes = this.#build(numbers, crc32c);
     } else if (numbers !== undefined && numbers !== this.#numbers) {
@@ -146,7 +146,7 @@ export class ProducerBatch {
     return this.bytes;
   }
 
-  #build(numbers: BatchNumbers | undefined, crc32c: Crc32c): Uint8Array {
+  #build(numbers: BatchProducerFields | undefined, crc32c: Crc32c): Uint8Array {
     const builder = this.#builder;
     assert(builder !== undefined && !this.#packing, 'a batch must be encoded after compression');
     const compressed = this.#compressed;
@@ -190,7 +190,7 @@ export class ProducerBatch {
       if (part === ends.length - 1) batch.#sizeInBytes = bytesLeft;
       bytesLeft -= batch.#sizeInBytes;
       batch.onSettled(() => {
-        if (--unsettled === 0) this.#tellSettled();
+        if (--unsettled === 0) this.#notifySettled();
       });
       return batch;
     });
@@ -242,12 +242,12 @@ export class ProducerBatch {
   }
 
   /** Builds each record's `Receipt.token`. Returns undefined if `receiptTokens` is off or the offsets are unknown. */
-  tokens(topicId: string, answer: ProduceResponse, crc32c: Crc32c): string[] | undefined {
+  receiptTokens(topicId: string, answer: ProduceResponse, crc32c: Crc32c): string[] | undefined {
     if (!this.needsTokens || answer.baseOffset < 0) return undefined;
     const { topic, partition, bytes } = this;
     assert(bytes !== undefined, 'an acknowledged batch is encoded');
     const sent = { topic, topicId, partition, bytes, uncompressed: this.#uncompressed };
-    return tokensOf(sent, answer, crc32c);
+    return receiptTokensOf(sent, answer, crc32c);
   }
 
   succeed(answer: ProduceResponse, deliver: DeliveryHandler, tokens?: readonly string[]): void {
@@ -281,7 +281,7 @@ export class ProducerBatch {
         error: undefined,
       });
     }
-    this.#tellSettled();
+    this.#notifySettled();
   }
 
   fail(error: RelevoError, deliver: DeliveryHandler): void {
@@ -293,7 +293,7 @@ export class ProducerBatch {
       const { topic, partition } = this;
       deliver({ topic, partition, recordCount: this.#recordCount, error });
     }
-    this.#tellSettled();
+    this.#notifySettled();
   }
 
   #settle(): void {
@@ -306,7 +306,7 @@ export class ProducerBatch {
     this.#uncompressed = undefined;
   }
 
-  #tellSettled(): void {
+  #notifySettled(): void {
     for (const listener of this.#settledListeners) listener();
   }
 
@@ -317,7 +317,7 @@ export class ProducerBatch {
   }
 }
 
-export interface BatchPlace {
+export interface BatchPlacement {
   readonly topic: string;
   readonly partition: number;
   /** When the batch was created, in ms on the monotonic clock. */

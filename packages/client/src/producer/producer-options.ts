@@ -6,13 +6,13 @@ import { RelevoError } from '@relevo/client-connection/errors';
 import {
   DAY_MS,
   checkFunction,
-  checkNames,
-  flag,
-  oneOf,
-  wholeWithin,
-  within,
+  checkOptionNames,
+  checkedBoolean,
+  checkedChoice,
+  checkedInteger,
+  checkedNumber,
 } from '@relevo/client-connection/options';
-import type { NamesOf } from '@relevo/client-connection/options';
+import type { OptionNames } from '@relevo/client-connection/options';
 import type { Serializer } from '../serializers.ts';
 
 export type HeaderValue = string | Uint8Array | null;
@@ -198,7 +198,7 @@ const ACKS = { all: -1, leader: 1, none: 0 } as const;
 /** The most in-flight batches per partition. Brokers detect duplicates only among the last five (invariant I2). */
 const MAX_IN_FLIGHT = 5;
 
-const NAMES: NamesOf<ProducerOptions<never, never>> = {
+const NAMES: OptionNames<ProducerOptions<never, never>> = {
   acks: true,
   idempotent: true,
   lingerMs: true,
@@ -219,24 +219,24 @@ const NAMES: NamesOf<ProducerOptions<never, never>> = {
   onDelivery: true,
 };
 
-export const DEFAULT_SETTINGS: ProducerSettings = producerSettings({});
-const DEFAULT_VALUES: readonly unknown[] = Object.values(DEFAULT_SETTINGS);
+export const DEFAULT_PRODUCER_SETTINGS: ProducerSettings = producerSettings({});
+const DEFAULT_VALUES: readonly unknown[] = Object.values(DEFAULT_PRODUCER_SETTINGS);
 
 /** Whether all of these producer settings have their default values. */
-export const areDefaults = (settings: ProducerSettings): boolean =>
+export const areDefaultSettings = (settings: ProducerSettings): boolean =>
   Object.values(settings).every((value, index) => value === DEFAULT_VALUES[index]);
 
 /** Validates a producer's options and fills in defaults. Throws INVALID_ARGUMENT. */
 export function producerSettings<Key, Value>(
   options: ProducerOptions<Key, Value>,
 ): ProducerSettings {
-  checkNames('producer', options, NAMES);
-  const acks = oneOf('acks', options.acks ?? 'all', ['all', 'leader', 'none']);
-  const idempotent = flag('idempotent', options.idempotent ?? acks === 'all');
+  checkOptionNames('producer', options, NAMES);
+  const acks = checkedChoice('acks', options.acks ?? 'all', ['all', 'leader', 'none']);
+  const idempotent = checkedBoolean('idempotent', options.idempotent ?? acks === 'all');
   if (idempotent && acks !== 'all') {
     throw new RelevoError('INVALID_ARGUMENT', `idempotent needs acks "all", not "${acks}"`);
   }
-  const receiptTokens = flag('receiptTokens', options.receiptTokens ?? false);
+  const receiptTokens = checkedBoolean('receiptTokens', options.receiptTokens ?? false);
   if (receiptTokens && acks === 'none') {
     throw new RelevoError(
       'INVALID_ARGUMENT',
@@ -246,23 +246,23 @@ export function producerSettings<Key, Value>(
   checkFunction('partitioner', options.partitioner);
   checkFunction('onDelivery', options.onDelivery);
   const { batchBytes = 64 * KIB, bufferBytes = 32 * MIB } = options;
-  wholeWithin('batchBytes', batchBytes, KIB, BATCH_BYTES_MAX);
+  checkedInteger('batchBytes', batchBytes, KIB, BATCH_BYTES_MAX);
   const { maxRecordBytes = Math.max(batchBytes, MIB), maxInFlight = MAX_IN_FLIGHT } = options;
   const { deliveryTimeoutMs = 120_000, requestTimeoutMs = 10_000 } = options;
   return {
     acks: ACKS[acks],
     idempotent,
     receiptTokens,
-    lingerMs: within('lingerMs', options.lingerMs ?? (acks === 'none' ? 5 : 15), 0, 60_000),
+    lingerMs: checkedNumber('lingerMs', options.lingerMs ?? (acks === 'none' ? 5 : 15), 0, 60_000),
     isLingerAdaptive: options.lingerMs === undefined && acks !== 'none',
     growsForArrays:
       idempotent && options.lingerMs === undefined && options.batchBytes === undefined,
     batchBytes,
-    maxRecordBytes: wholeWithin('maxRecordBytes', maxRecordBytes, batchBytes, BATCH_BYTES_MAX),
-    bufferBytes: wholeWithin('bufferBytes', bufferBytes, batchBytes, 2 ** 36),
-    compression: oneOf('compression', options.compression ?? 'none', COMPRESSION_TYPES),
-    deliveryTimeoutMs: within('deliveryTimeoutMs', deliveryTimeoutMs, 1, DAY_MS),
-    requestTimeoutMs: wholeWithin('requestTimeoutMs', requestTimeoutMs, 100, DAY_MS),
-    maxInFlight: wholeWithin('maxInFlight', maxInFlight, 1, MAX_IN_FLIGHT),
+    maxRecordBytes: checkedInteger('maxRecordBytes', maxRecordBytes, batchBytes, BATCH_BYTES_MAX),
+    bufferBytes: checkedInteger('bufferBytes', bufferBytes, batchBytes, 2 ** 36),
+    compression: checkedChoice('compression', options.compression ?? 'none', COMPRESSION_TYPES),
+    deliveryTimeoutMs: checkedNumber('deliveryTimeoutMs', deliveryTimeoutMs, 1, DAY_MS),
+    requestTimeoutMs: checkedInteger('requestTimeoutMs', requestTimeoutMs, 100, DAY_MS),
+    maxInFlight: checkedInteger('maxInFlight', maxInFlight, 1, MAX_IN_FLIGHT),
   };
 }

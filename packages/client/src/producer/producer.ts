@@ -3,16 +3,16 @@ import type { Writable } from 'node:stream';
 import {
   RelevoError,
   abortedError,
-  callError,
+  toRelevoError,
   closedError,
 } from '@relevo/client-connection/errors';
-import { checkNames, highWaterMarkOf } from '@relevo/client-connection/options';
+import { checkOptionNames, highWaterMarkOf } from '@relevo/client-connection/options';
 import { onAbort } from '@relevo/client-connection/waiting';
 import { declareSchedule } from '../schedules.ts';
 import type { ScheduleOptions } from '../schedules.ts';
 import { isTopic } from '../schemas/topic.ts';
 import type { Reported, Topic, TopicRecord, TopicRecords } from '../schemas/topic.ts';
-import { TransactionCalls } from '../transactions/transaction-calls.ts';
+import { ProducerTransactions } from '../transactions/transaction-calls.ts';
 import type { Transaction, TransactionOptions } from '../transactions/transaction-options.ts';
 import { Accumulator } from './accumulator.ts';
 import type { AccumulatorDeps } from './accumulator.ts';
@@ -20,7 +20,7 @@ import { CoarseClock } from './coarse-clock.ts';
 import { RecordPreparer } from './prepared-record.ts';
 import type { AnyRecord, PreparedRecord } from './prepared-record.ts';
 import type { SendHandle } from './producer-batch.ts';
-import { areDefaults, producerSettings } from './producer-options.ts';
+import { areDefaultSettings, producerSettings } from './producer-options.ts';
 import type {
   ProducerOptions,
   ProducerRecord,
@@ -28,8 +28,8 @@ import type {
   Receipt,
 } from './producer-options.ts';
 import type { Producers } from './producers.ts';
-import { recordStream } from './record-stream.ts';
-import { allWritten, isList, prepareAll } from './send-all.ts';
+import { producerWritable } from './record-stream.ts';
+import { sendAllAndWait, isReadonlyArray, prepareAll } from './send-all.ts';
 import { Share } from './share.ts';
 
 export interface ProducerDeps extends AccumulatorDeps {
@@ -50,7 +50,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
   readonly #accumulator: Accumulator;
   /** This producer's part of a shared accumulator; undefined if it has an accumulator of its own. */
   readonly #share: Share | undefined;
-  readonly #transactions: TransactionCalls<Key, Value>;
+  readonly #transactions: ProducerTransactions<Key, Value>;
   #closing: Promise<void> | undefined;
 
   /** Created by `Relevo.producer`. */
@@ -66,8 +66,8 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
       deps.ports.logger,
     );
     this.#reportsDeliveries = onDelivery !== undefined;
-    this.#transactions = new TransactionCalls(options, this.#preparer, deps);
-    const isShared = onDelivery === undefined && areDefaults(settings);
+    this.#transactions = new ProducerTransactions(options, this.#preparer, deps);
+    const isShared = onDelivery === undefined && areDefaultSettings(settings);
     this.#share = isShared ? new Share() : undefined;
     this.#accumulator = isShared
       ? deps.producers.shared(deps)
@@ -110,14 +110,14 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
   ): Promise<Receipt | Receipt[]> {
     const signal = options?.signal;
     try {
-      if (options !== undefined) checkNames('send', options, { signal: true });
+      if (options !== undefined) checkOptionNames('send', options, { signal: true });
       if (signal?.aborted === true) throw abortedError('send', { cause: signal.reason });
-      if (!isList(input)) return this.#send(this.#prepare(input), signal);
+      if (!isReadonlyArray(input)) return this.#send(this.#prepare(input), signal);
       const records = prepareAll(input, (record) =>
         this.#accumulator.checked(this.#prepare(record)),
       );
       return this.#accumulator.asArray(() =>
-        allWritten(records, (record, handle) => this.#submit(record, handle, signal)),
+        sendAllAndWait(records, (record, handle) => this.#submit(record, handle, signal)),
       );
     } catch (error) {
       return Promise.reject(asClientError(error));
@@ -129,7 +129,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
    * producer stays open.
    */
   stream(options: { readonly highWaterMark?: number } = {}): Writable {
-    return recordStream(this, highWaterMarkOf(options));
+    return producerWritable(this, highWaterMarkOf(options));
   }
 
   /**
@@ -184,7 +184,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
 
   /** Sends all buffered records now. Resolves when every record sent before this call has succeeded or failed. */
   async flush(options: { readonly signal?: AbortSignal } = {}): Promise<void> {
-    checkNames('flush', options, { signal: true });
+    checkOptionNames('flush', options, { signal: true });
     await this.#accumulator.flush(options.signal, this.#share);
   }
 
@@ -194,7 +194,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
    * and are aborted after it.
    */
   close(options: { readonly timeoutMs?: number } = {}): Promise<void> {
-    checkNames('close', options, { timeoutMs: true });
+    checkOptionNames('close', options, { timeoutMs: true });
     this.#closing ??= this.#close(options.timeoutMs ?? this.#settings.deliveryTimeoutMs);
     return this.#closing;
   }
@@ -219,8 +219,8 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
   ): Promise<{ readonly nextMs: number }>;
   async schedule(input: AnyRecord<Key, Value>, options: ScheduleOptions): Promise<object> {
     if (this.#isClosing) throw closedError('the producer');
-    this.#transactions.checkOutside();
-    return declareSchedule(this.#deps, input, options, () => this.#preparer.untraced(input));
+    this.#transactions.checkOutsideTransaction();
+    return declareSchedule(this.#deps, input, options, () => this.#preparer.prepareUntraced(input));
   }
 
   get #isClosing(): boolean {
@@ -237,7 +237,7 @@ export class Producer<Key = Uint8Array | string | null, Value = Uint8Array | str
 
   #prepare(input: AnyRecord<Key, Value>): PreparedRecord {
     if (this.#isClosing) throw closedError('the producer');
-    this.#transactions.checkOutside();
+    this.#transactions.checkOutsideTransaction();
     return this.#preparer.prepareWithId(input);
   }
 
@@ -274,4 +274,4 @@ function followSignal(handle: SendHandle, signal: AbortSignal): void {
   };
 }
 
-const asClientError = (error: unknown): RelevoError => callError('sending a record', error);
+const asClientError = (error: unknown): RelevoError => toRelevoError('sending a record', error);

@@ -10,7 +10,7 @@ import type { TimerHandle } from '@relevo/base/ports';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';
 import { Accumulator } from './accumulator.ts';
 import type { AccumulatorDeps, AccumulatorEvents, WriterWait } from './accumulator.ts';
-import { DEFAULT_SETTINGS } from './producer-options.ts';
+import { DEFAULT_PRODUCER_SETTINGS } from './producer-options.ts';
 import type { UnsentRecords } from './producer-options.ts';
 
 interface Transactions {
@@ -58,7 +58,7 @@ export class Producers implements AccumulatorEvents {
    */
   shared(deps: AccumulatorDeps): Accumulator {
     if (this.#shared === undefined || this.#shared.mayBeFenced)
-      this.#shared = new Accumulator({ settings: DEFAULT_SETTINGS }, deps);
+      this.#shared = new Accumulator({ settings: DEFAULT_PRODUCER_SETTINGS }, deps);
     return this.#shared;
   }
 

@@ -9,7 +9,7 @@ interface Sender<Key, Value> {
 }
 
 /** Creates a `Writable` that produces records. It finishes once all are acknowledged; a failure destroys it. */
-export function recordStream<Key, Value>(
+export function producerWritable<Key, Value>(
   producer: Sender<Key, Value>,
   highWaterMark: number,
 ): Writable {

@@ -1,6 +1,6 @@
 /** The common outcome of several records that were sent with one call. */
 import { assert } from '@relevo/base/assert';
-import { RelevoError, callError } from '@relevo/client-connection/errors';
+import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import type { SendHandle } from './producer-batch.ts';
 import type { Receipt } from './producer-options.ts';
 
@@ -8,7 +8,7 @@ import type { Receipt } from './producer-options.ts';
  * Submits the records, and waits until each has succeeded or failed. Rejects if any has failed.
  * They share one promise, because a promise per record would cost more than encoding the record.
  */
-export function allWritten<Prepared>(
+export function sendAllAndWait<Prepared>(
   records: readonly Prepared[],
   submit: (record: Prepared, handle: SendHandle) => void,
 ): Promise<Receipt[]> {
@@ -39,7 +39,7 @@ const isReceipt = (outcome: Outcome): outcome is Receipt =>
 function commonError(outcomes: readonly Outcome[]): RelevoError {
   const errors = outcomes
     .filter((outcome) => !isReceipt(outcome))
-    .map((error) => callError('sending records', error));
+    .map((error) => toRelevoError('sending records', error));
   const [first] = errors;
   assert(first !== undefined, 'a failed call has a failed record');
   const outcomeUnknown =
@@ -59,7 +59,7 @@ export function prepareAll<Input, Prepared>(
     try {
       return prepare(record);
     } catch (error) {
-      const { code, message, cause = error } = callError('preparing a record', error);
+      const { code, message, cause = error } = toRelevoError('preparing a record', error);
       const text = `records[${index}]: ${message}; none of the ${records.length} records was sent`;
       throw new RelevoError(code, text, { cause });
     }
@@ -67,6 +67,6 @@ export function prepareAll<Input, Prepared>(
 }
 
 /** Like `Array.isArray`, but also narrows the type of a read-only array. */
-export const isList = <Item extends object>(
+export const isReadonlyArray = <Item extends object>(
   input: Item | readonly Item[],
 ): input is readonly Item[] => Array.isArray(input);

@@ -15,7 +15,7 @@ const WARN_AFTER_OUTAGE_MS = 10_000;
 /** The minimum time between two warnings about stalled partitions. */
 const INTERVAL_MS = 30_000;
 
-export class StallReport {
+export class StallLogger {
   readonly #ports: Pick<ClientPorts, 'clock' | 'timers' | 'logger'>;
   readonly #contact: StatusKeeper;
   readonly #active: ReadonlySet<PartitionWriter>;
@@ -45,7 +45,7 @@ export class StallReport {
       // If this timer is seconds late, our event loop was blocked, and responses may be waiting
       // unread. Skip this check for stalled partitions.
       if (clock.monotonicMs() - sinceMs > WARN_AFTER_MS - LOOK_MS) this.watch();
-      else this.#look();
+      else this.#checkForStalls();
     });
   }
 
@@ -59,12 +59,12 @@ export class StallReport {
   }
 
   /** Stops checking for stalled partitions while the producer is idle. `watch` starts it again. */
-  rest(): void {
+  stopWatching(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
   }
 
-  #look(): void {
+  #checkForStalls(): void {
     if (this.#active.size > 0) this.watch();
     const { clock, logger } = this.#ports;
     const nowMs = clock.monotonicMs();
@@ -83,7 +83,7 @@ export class StallReport {
       partition: first.name,
       partitionCount: late.length,
       forMs: Math.round(nowMs - first.waitingSinceMs),
-      why: first.whyLate,
+      why: first.delayReason,
     });
   }
 }

@@ -10,13 +10,13 @@
  */
 import { Fifo } from '@relevo/base/fifo';
 import type { TopicView } from '@relevo/client-connection/cluster-view';
-import { RelevoError, callError } from '@relevo/client-connection/errors';
-import type { Registry } from '../schemas/registry.ts';
+import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
+import type { SchemaRegistryClient } from '../schemas/registry.ts';
 import type { Topic } from '../schemas/topic.ts';
 import type { BufferSpace } from './buffer-space.ts';
 import type { PartitionWriter } from './partition-writer.ts';
 import { keyHash } from './partitioner.ts';
-import { roughSize } from './prepared-record.ts';
+import { estimateRecordSize } from './prepared-record.ts';
 import type { PreparedRecord } from './prepared-record.ts';
 import type { SendHandle } from './producer-batch.ts';
 import type { Share } from './share.ts';
@@ -30,7 +30,7 @@ export interface WaitingRecord {
 }
 
 /** What the records of one queue wait for. */
-export interface Obstacle {
+export interface WaitReason {
   readonly topic: string;
   /** The partition that has no room in the buffer. Undefined during a lookup. */
   readonly writer: PartitionWriter | undefined;
@@ -44,7 +44,7 @@ export interface RecordFilter {
   readonly topic?: string | undefined;
 }
 
-export interface WaitingRoomEvents {
+export interface WaitingRecordsEvents {
   /** Gets a topic's metadata. Rejects with a RelevoError if the topic does not exist. */
   lookUp(topic: string): Promise<TopicView>;
   onFound(topic: string, view: TopicView): void;
@@ -69,7 +69,7 @@ interface Waiting extends WaitingRecord {
   onMoved: (() => void)[] | undefined;
 }
 
-interface Queue extends Obstacle {
+interface Queue extends WaitReason {
   readonly records: Fifo<Waiting>;
   lastError: RelevoError | undefined;
 }
@@ -81,9 +81,9 @@ interface PartitionQueues {
   readonly lastOfKey: Map<number, number>;
 }
 
-export class WaitingRoom {
-  readonly #events: WaitingRoomEvents;
-  readonly #registry: Registry;
+export class WaitingRecords {
+  readonly #events: WaitingRecordsEvents;
+  readonly #registry: SchemaRegistryClient;
   readonly #space: BufferSpace;
   readonly #byTopic = new Map<string, Queue>();
   readonly #byWriter = new Map<PartitionWriter, PartitionQueues>();
@@ -93,7 +93,7 @@ export class WaitingRoom {
   #serial = 0;
   #admitting: 'no' | 'yes' | 'again' = 'no';
 
-  constructor(registry: Registry, space: BufferSpace, events: WaitingRoomEvents) {
+  constructor(registry: SchemaRegistryClient, space: BufferSpace, events: WaitingRecordsEvents) {
     this.#registry = registry;
     this.#space = space;
     this.#events = events;
@@ -118,14 +118,14 @@ export class WaitingRoom {
    * Fills in the record's schema ids. Returns false if the record must wait, because the ids are
    * not known yet or earlier records of its topic are still waiting.
    */
-  tryComplete(record: PreparedRecord): boolean {
+  tryFillSchemaIds(record: PreparedRecord): boolean {
     if (this.#byTopic.size > 0 && this.#byTopic.has(record.topic)) return false;
     return record.definition === undefined || this.#registry.writeIds(record, record.definition);
   }
 
   /** Whether a new record for this partition must wait for room in the buffer. */
   mustWait(writer: PartitionWriter, record: PreparedRecord): boolean {
-    if (this.#bytes === 0 && this.#space.hasCommonRoom(roughSize(record))) return false;
+    if (this.#bytes === 0 && this.#space.hasCommonRoom(estimateRecordSize(record))) return false;
     const queues = this.#byWriter.get(writer);
     if (queues !== undefined && queues.all.records.size > 0) return true;
     return this.#blockedIn(writer, queues, record) !== undefined;
@@ -133,7 +133,7 @@ export class WaitingRoom {
 
   /** Queues a record: for room in the buffer if its partition is given, and otherwise for the lookup of its topic. */
   add({ record, handle, deadlineMs }: WaitingRecord, writer: PartitionWriter | undefined): void {
-    const [size, serial] = [roughSize(record), ++this.#serial];
+    const [size, serial] = [estimateRecordSize(record), ++this.#serial];
     const waiting = { record, handle, deadlineMs, size, serial, onMoved: undefined };
     this.#count(waiting, 1);
     if (writer !== undefined) this.#waitForRoom(writer, waiting);
@@ -165,7 +165,7 @@ export class WaitingRoom {
   }
 
   /** Rejects the records that are past their deadline; returns the next deadline. */
-  expire(nowMs: number, reason: (obstacle: Obstacle) => RelevoError): number {
+  expire(nowMs: number, reason: (obstacle: WaitReason) => RelevoError): number {
     for (const queue of this.#queues()) {
       let error: RelevoError | undefined;
       while ((queue.records.peek()?.deadlineMs ?? Infinity) <= nowMs) {
@@ -174,11 +174,14 @@ export class WaitingRoom {
       }
     }
     this.admit();
-    return this.obstacles().reduce((next, { deadlineMs }) => Math.min(next, deadlineMs), Infinity);
+    return this.waitReasons().reduce(
+      (next, { deadlineMs }) => Math.min(next, deadlineMs),
+      Infinity,
+    );
   }
 
   /** Rejects the waiting records. `share` and `writers` limit this to one producer or some partitions. */
-  refuseAll(
+  rejectAll(
     error: RelevoError,
     { share, writers }: { readonly share?: Share; readonly writers?: ReadonlySet<unknown> } = {},
   ): void {
@@ -199,7 +202,7 @@ export class WaitingRoom {
   }
 
   /** What each queue that has records waits for, with the deadline of its oldest one. */
-  obstacles(): { readonly obstacle: Obstacle; readonly deadlineMs: number }[] {
+  waitReasons(): { readonly obstacle: WaitReason; readonly deadlineMs: number }[] {
     return this.#queues().flatMap((obstacle) => {
       const oldest = obstacle.records.peek();
       return oldest === undefined ? [] : { obstacle, deadlineMs: oldest.deadlineMs };
@@ -207,7 +210,7 @@ export class WaitingRoom {
   }
 
   /** Calls `run` once the selected records that are waiting now have reached their writers, or failed. */
-  onceGone(filter: RecordFilter, run: () => void, lastSerial: number = this.#serial): void {
+  whenAdmitted(filter: RecordFilter, run: () => void, lastSerial: number = this.#serial): void {
     const { share, topic } = filter;
     const mayWait = (share === undefined || this.has(share)) && (!topic || this.has(topic));
     const isSelected = ({ serial, handle }: Waiting): boolean =>
@@ -217,7 +220,7 @@ export class WaitingRoom {
       if ((queue.records.peek()?.serial ?? Infinity) > lastSerial) continue;
       const last = queue.records.findLast(isSelected);
       if (last === undefined) continue;
-      (last.onMoved ??= []).push(() => this.onceGone(filter, run, lastSerial));
+      (last.onMoved ??= []).push(() => this.whenAdmitted(filter, run, lastSerial));
       return;
     }
     run();
@@ -243,7 +246,7 @@ export class WaitingRoom {
     try {
       this.#events.place(writer, waiting);
     } catch (error) {
-      this.#events.refuse(waiting, callError('sending a record', error));
+      this.#events.refuse(waiting, toRelevoError('sending a record', error));
     }
     tellMoved(waiting);
   }
@@ -267,7 +270,9 @@ export class WaitingRoom {
       const { key } = record;
       if (needsIdWriter || (key !== null && queues.lastOfKey.has(keyHash(key)))) return 'ids';
     }
-    if (this.#space.hasRoom(needsIdWriter ? writer.idUsage : writer.usage, roughSize(record)))
+    if (
+      this.#space.hasRoom(needsIdWriter ? writer.idUsage : writer.usage, estimateRecordSize(record))
+    )
       return undefined;
     return needsIdWriter ? 'ids' : 'all';
   }
@@ -321,7 +326,7 @@ export class WaitingRoom {
     this.#byTopic.set(topic, queue);
     this.#lookUp(queue).catch((error: unknown) => {
       this.#byTopic.delete(topic);
-      const failure = callError(`sending to topic "${topic}"`, error);
+      const failure = toRelevoError(`sending to topic "${topic}"`, error);
       for (const waiting of queue.records.clear()) this.#refuse(waiting, failure);
     });
     return queue;
@@ -355,7 +360,7 @@ export class WaitingRoom {
         await registry
           .register(definition)
           .catch((error: unknown) => {
-            registry.tolerate(error);
+            registry.logIfRetriable(error);
             queue.lastError = unsent(topic, error);
           })
           .catch((error: unknown) => failures.set(definition, unsent(topic, error)));
@@ -373,7 +378,7 @@ export class WaitingRoom {
     try {
       writer = this.#events.writerOf(waiting.record);
     } catch (error) {
-      return this.#refuse(waiting, callError('sending a record', error));
+      return this.#refuse(waiting, toRelevoError('sending a record', error));
     }
     if (this.mustWait(writer, waiting.record)) this.#waitForRoom(writer, waiting);
     else this.#place(writer, waiting);
@@ -400,7 +405,7 @@ function waitWithIds({ ids, lastOfKey }: PartitionQueues, waiting: Waiting): voi
 
 /** Builds the error for records whose schema registration failed. They were never sent, so the outcome is known. */
 function unsent(topic: string, cause: unknown): RelevoError {
-  const { code, message } = callError(`sending to topic "${topic}"`, cause);
+  const { code, message } = toRelevoError(`sending to topic "${topic}"`, cause);
   return new RelevoError(code, message, { cause });
 }
 

@@ -2,9 +2,9 @@
 import { Fifo } from '@relevo/base/fifo';
 import type { HeldJob } from '@relevo/client-core/work/held-job';
 import { WorkSession } from '@relevo/client-core/work/work-session';
-import type { PartitionLeader, SessionDeps } from '@relevo/client-core/work/work-session';
+import type { PartitionLeader, WorkSessionDeps } from '@relevo/client-core/work/work-session';
 import { QueuesService } from '@relevo/rpc/gen/client/queues';
-import { callError } from '@relevo/client-connection/errors';
+import { toRelevoError } from '@relevo/client-connection/errors';
 import type { RelevoError } from '@relevo/client-connection/errors';
 import type { Metadata } from '@relevo/client-connection/metadata';
 import { isDoneBefore } from '@relevo/client-connection/waiting';
@@ -12,8 +12,8 @@ import type { LinkDeps } from '../group/coordinator-link.ts';
 import type { Wait } from '../health/activity.ts';
 import type { HealthProblem } from '../health/health.ts';
 import { leaderProblem } from '../health/reporter.ts';
-import { Turns } from '../turns.ts';
-import { Prefetch } from './prefetch.ts';
+import { TimeSlicer } from '../turns.ts';
+import { PrefetchEstimator } from './prefetch.ts';
 import type { WorkerSettings } from './queue-options.ts';
 
 export interface StartedJob {
@@ -25,8 +25,8 @@ export interface StartedJob {
 export class JobFeed {
   readonly #settings: WorkerSettings;
   readonly #deps: LinkDeps;
-  readonly #prefetch: Prefetch;
-  readonly #turns: Turns;
+  readonly #prefetch: PrefetchEstimator;
+  readonly #turns: TimeSlicer;
   readonly #waiting = new Fifo<(job: StartedJob | undefined) => void>();
   /** The jobs that the application has received, and whose locks this worker still holds, with their start times. */
   readonly #started = new Map<HeldJob, number>();
@@ -39,8 +39,8 @@ export class JobFeed {
   constructor(settings: WorkerSettings, deps: LinkDeps) {
     this.#settings = settings;
     this.#deps = deps;
-    this.#turns = new Turns(deps.ports.timers, () => this.#handOut());
-    this.#prefetch = new Prefetch(settings.prefetch);
+    this.#turns = new TimeSlicer(deps.ports.timers, () => this.#dispatchJobs());
+    this.#prefetch = new PrefetchEstimator(settings.prefetch);
   }
 
   get stall(): Wait | undefined {
@@ -81,12 +81,12 @@ export class JobFeed {
         }),
         onHeard: () => {
           connections.answers++;
-          this.#handOut();
+          this.#dispatchJobs();
         },
         onUnreachable: () => metadata.refresh(),
         onLeaders: (leaders) =>
           leaders.length > 0 ? metadata.applyLeaders(leaders) : metadata.refresh(),
-        onFailed: (error) => onFailed(callError(`queue "${group}"`, error)),
+        onFailed: (error) => onFailed(toRelevoError(`queue "${group}"`, error)),
       },
     );
     this.#session = session;
@@ -99,7 +99,7 @@ export class JobFeed {
   }
 
   /** Notes that a loop is done with `previous`, and returns its next job if one can start at once, which saves a promise. */
-  after(previous: StartedJob | undefined): StartedJob | undefined {
+  finishAndTakeNext(previous: StartedJob | undefined): StartedJob | undefined {
     if (previous === undefined || this.#isStopped) return undefined;
     const nowMs = this.#deps.ports.clock.monotonicMs();
     this.#prefetch.finished(previous, nowMs);
@@ -112,15 +112,15 @@ export class JobFeed {
     return new Promise((resolve) => {
       this.#waiting.push(resolve);
       this.#loops = Math.max(this.#loops, this.#waiting.size);
-      this.#handOut();
+      this.#dispatchJobs();
     });
   }
 
   /** Frees a job's concurrency slot, after the job was acknowledged or has lost its lock. */
-  ended(job: HeldJob): void {
+  releaseSlot(job: HeldJob): void {
     if (!this.#started.delete(job)) return;
     if (this.#started.size === 0) this.#onSettled?.();
-    this.#handOut();
+    this.#dispatchJobs();
   }
 
   /** Stops handing out jobs, and returns prefetched ones to the queue. Resolves when the running ones have ended. */
@@ -150,7 +150,7 @@ export class JobFeed {
     return Math.min(this.#waiting.size, this.#settings.concurrency - this.#started.size);
   }
 
-  #handOut(): void {
+  #dispatchJobs(): void {
     while (this.#free > 0) {
       const job = this.#take(this.#deps.ports.clock.monotonicMs());
       if (job === undefined) return;
@@ -159,7 +159,7 @@ export class JobFeed {
   }
 
   #take(startedMs: number): StartedJob | undefined {
-    const held = this.#turns.isOver(startedMs) ? undefined : this.#session?.take();
+    const held = this.#turns.isSliceUsedUp(startedMs) ? undefined : this.#session?.take();
     if (held === undefined) return undefined;
     this.#turns.started(startedMs);
     this.#prefetch.started(startedMs);
@@ -169,7 +169,7 @@ export class JobFeed {
   }
 }
 
-const sessionDeps = ({ ports, metadata, connections }: LinkDeps): SessionDeps => ({
+const sessionDeps = ({ ports, metadata, connections }: LinkDeps): WorkSessionDeps => ({
   ...ports,
   leadersOf: (topic) => leadersOf(metadata, topic),
   clusterSilentMs: () => metadata.contact.silentMs(),

@@ -1,6 +1,6 @@
 /** Reads the records of queue jobs directly from their topics, for `admin.queues.peek` and `redrive`. */
 import { RelevoError } from '@relevo/client-connection/errors';
-import { bounded, deferred } from '@relevo/client-connection/waiting';
+import { withTimeoutAndSignal, deferred } from '@relevo/client-connection/waiting';
 import type { AdminCallOptions, OffsetsQuery } from '../admin-options.ts';
 import type { DescribedTopic } from '../admin-results.ts';
 import { Consumer } from '../consumer/consumer.ts';
@@ -24,7 +24,7 @@ export interface RecordsDeps extends LinkDeps {
 }
 
 /** The records from `offset` to before `until`, batch by batch. Rejects with TIMED_OUT if the next batch does not arrive. */
-export async function* readRange(
+export async function* readOffsetRange(
   deps: LinkDeps,
   { topic, partition, offset, until }: JobReceipt & { readonly until: number },
   { isolation, timeoutMs = TIMEOUT_MS, signal }: Reading,
@@ -50,7 +50,7 @@ export async function* readRange(
         (result) => next.resolve(result),
         (error: RelevoError) => next.reject(error),
       );
-      const result = await bounded(next, {
+      const result = await withTimeoutAndSignal(next, {
         timers: deps.ports.timers,
         timeoutMs,
         onTimeout,
@@ -68,7 +68,7 @@ export async function* readRange(
  * Adds its record to each job, or omits the job if there is none. Pass jobs of one partition, in offset order.
  * No record can be read from `endOffset` on, for example because a transaction is open.
  */
-export async function withRecords(
+export async function withJobRecords(
   deps: RecordsDeps,
   jobs: readonly JobStatus[],
   reading: Reading,
@@ -87,7 +87,7 @@ export async function withRecords(
   const byOffset = new Map(jobs.map((job) => [job.offset, job]));
   const found: PeekedJob[] = [];
   for (const range of ranges) {
-    for await (const records of readRange(deps, { topic, partition, ...range }, reading)) {
+    for await (const records of readOffsetRange(deps, { topic, partition, ...range }, reading)) {
       for (const { offset, timestamp, leaderEpoch, key, value, headers } of records) {
         const job = byOffset.get(offset);
         if (job !== undefined) found.push({ ...job, timestamp, leaderEpoch, key, value, headers });

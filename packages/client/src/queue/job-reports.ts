@@ -13,14 +13,14 @@ import type { Ports } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { WORKER_JOBS_MAX, jobName } from '@relevo/client-core/work/held-job';
-import type { HeldJob, JobFailure } from '@relevo/client-core/work/held-job';
+import type { HeldJob, AcknowledgementFailure } from '@relevo/client-core/work/held-job';
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
-import { ABANDONED } from '@relevo/domain/queue-headers';
+import { ABANDONED_JOB_ERRORS } from '@relevo/domain/queue-headers';
 import { RelevoError, callbackError } from '@relevo/client-connection/errors';
 import { isDoneBefore, sleepUnlessAborted } from '@relevo/client-connection/waiting';
 import type { AdminCallOptions } from '../admin-options.ts';
-import { errorOf } from './job.ts';
-import type { AttemptListener, Ending, Job } from './job.ts';
+import { actionErrorText } from './job.ts';
+import type { AttemptListener, AttemptEnding, Job } from './job.ts';
 import type { QueueRunOptions } from './queue-options.ts';
 import type { JobReceipt, JobStatus } from './queues-admin-types.ts';
 
@@ -40,11 +40,11 @@ interface Deps extends Pick<Ports, 'clock' | 'timers' | 'random' | 'logger'> {
   readonly onThrown: (error: RelevoError) => void;
 }
 
-export class JobReports<Key, Value> implements AttemptListener<Key, Value> {
+export class JobOutcomeReporter<Key, Value> implements AttemptListener<Key, Value> {
   readonly #callbacks: QueueRunOptions<Key, Value>;
   readonly #deps: Deps;
   /** The running inquiries, by the name of their job. */
-  readonly #inquiries = new Map<string, { stop: AbortController; done: Promise<void> }>();
+  readonly #statusLookups = new Map<string, { stop: AbortController; done: Promise<void> }>();
   #isClosed = false;
 
   constructor(callbacks: QueueRunOptions<Key, Value>, deps: Deps) {
@@ -54,23 +54,23 @@ export class JobReports<Key, Value> implements AttemptListener<Key, Value> {
 
   /** Ends the inquiry about a job that this worker has got again. */
   started(held: HeldJob): void {
-    if (this.#inquiries.size === 0) return;
-    this.#inquiries.get(jobName(held))?.stop.abort();
-    this.#inquiries.delete(jobName(held));
+    if (this.#statusLookups.size === 0) return;
+    this.#statusLookups.get(jobName(held))?.stop.abort();
+    this.#statusLookups.delete(jobName(held));
   }
 
   /** Takes the outcome of the acknowledgement that has ended an attempt. */
   ended(
     job: Job<Key, Value>,
     held: HeldJob,
-    ending: Ending,
-    failure: JobFailure | undefined,
+    ending: AttemptEnding,
+    failure: AcknowledgementFailure | undefined,
   ): void {
     const { action, given } = ending;
     const { onCompleted } = this.#callbacks;
     if (failure !== undefined) return this.lost(job, held, ending);
     if (action.case === 'accept') {
-      if (onCompleted) this.#tell('onCompleted', () => onCompleted(job, given));
+      if (onCompleted) this.#invokeCallback('onCompleted', () => onCompleted(job, given));
     } else if (!held.isCancelled && this.#isFinal(held, action)) {
       if (action.case === 'release' && action.value.delayMs === undefined)
         this.#deps.onExhausted(held);
@@ -79,27 +79,28 @@ export class JobReports<Key, Value> implements AttemptListener<Key, Value> {
   }
 
   /** Takes note of an attempt that has lost its lock, or whose `ending` was not confirmed. */
-  lost(job: Job<Key, Value>, held: HeldJob, ending?: Ending): void {
+  lost(job: Job<Key, Value>, held: HeldJob, ending?: AttemptEnding): void {
     if (this.#callbacks.onFailed === undefined || held.isCancelled || this.#isClosed) return;
     const name = jobName(held);
     const mayHaveFailed = ending?.action.case === 'reject' || this.#deps.isLastAttempt(held);
-    if (!mayHaveFailed || this.#inquiries.has(name)) return;
-    if (this.#inquiries.size >= WORKER_JOBS_MAX) return this.#warn(name, 'too many are in doubt');
+    if (!mayHaveFailed || this.#statusLookups.has(name)) return;
+    if (this.#statusLookups.size >= WORKER_JOBS_MAX)
+      return this.#warn(name, 'too many are in doubt');
     const stop = new AbortController();
-    const done = this.#inquire(job, ending, stop.signal)
+    const done = this.#lookUpStatus(job, ending, stop.signal)
       .catch((error: unknown) => {
-        if (this.#inquiries.get(name)?.stop === stop) this.#warn(name, messageOf(error));
+        if (this.#statusLookups.get(name)?.stop === stop) this.#warn(name, messageOf(error));
       })
       .finally(() => {
-        if (this.#inquiries.get(name)?.stop === stop) this.#inquiries.delete(name);
+        if (this.#statusLookups.get(name)?.stop === stop) this.#statusLookups.delete(name);
       });
-    this.#inquiries.set(name, { stop, done });
+    this.#statusLookups.set(name, { stop, done });
   }
 
   /** Resolves when the inquiries have ended. They get a short time, and none after `deadline`. */
   async close(deadline: AbortSignal | undefined): Promise<void> {
     this.#isClosed = true;
-    const inquiries = [...this.#inquiries.values()];
+    const inquiries = [...this.#statusLookups.values()];
     if (inquiries.length === 0) return;
     const stopAll = (): void => inquiries.forEach(({ stop }) => stop.abort());
     const timer = this.#deps.timers.after(CLOSING_MS, stopAll);
@@ -108,9 +109,9 @@ export class JobReports<Key, Value> implements AttemptListener<Key, Value> {
     stopAll();
   }
 
-  async #inquire(
+  async #lookUpStatus(
     job: Job<Key, Value>,
-    ending: Ending | undefined,
+    ending: AttemptEnding | undefined,
     signal: AbortSignal,
   ): Promise<void> {
     const { clock, timers, random, memberId, statusOf } = this.#deps;
@@ -125,10 +126,10 @@ export class JobReports<Key, Value> implements AttemptListener<Key, Value> {
       if (status.offset !== offset) return;
       if (state === 'held' && holder?.startsWith(memberId) === true) continue;
       if (state !== 'failed' || attempts !== job.attempt || error === undefined) return;
-      if (Object.values(ABANDONED).includes(error))
+      if (Object.values(ABANDONED_JOB_ERRORS).includes(error))
         this.#failed(job, new RelevoError('INVALID_RECORD_STATE', error));
       // Any other error comes from a worker that has got the job again, and reports it itself.
-      else if (ending !== undefined && error === errorOf(ending.action))
+      else if (ending !== undefined && error === actionErrorText(ending.action))
         this.#failed(job, ending.given);
       return;
     }
@@ -145,10 +146,10 @@ export class JobReports<Key, Value> implements AttemptListener<Key, Value> {
     const { onFailed } = this.#callbacks;
     if (onFailed === undefined) return;
     const error = cause instanceof Error ? cause : new Error(messageOf(cause), { cause });
-    this.#tell('onFailed', () => onFailed(job, error));
+    this.#invokeCallback('onFailed', () => onFailed(job, error));
   }
 
-  #tell(name: string, callback: () => unknown): void {
+  #invokeCallback(name: string, callback: () => unknown): void {
     const tell = async (): Promise<unknown> => callback();
     tell().catch((error: unknown) => this.#deps.onThrown(callbackError(name, error)));
   }

@@ -3,23 +3,23 @@ import { Buffer } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
 import { JOB_RESULT_BYTES_MAX } from '@relevo/domain/queue-headers';
 import { RelevoError } from '@relevo/client-connection/errors';
-import { invalid } from '@relevo/client-connection/options';
+import { invalidArgument } from '@relevo/client-connection/options';
 import type { Serializer } from '../serializers.ts';
 import type { JobStatus, ResultStatus } from './queues-admin-types.ts';
 
 /** Returns the bytes to store for a job's result, or undefined if it has none. Throws if it cannot be stored. */
-export function resultBytes(
+export function serializeJobResult(
   result: unknown,
   serializer: Serializer<unknown, unknown> | undefined,
 ): Uint8Array | undefined {
   if (result === undefined) return undefined;
-  if (serializer === undefined) return bytesOf('result', result);
+  if (serializer === undefined) return toJobBytes('result', result);
   const data = converted('serialize', () => serializer.serialize(result));
-  return data === null ? undefined : bytesOf('result', data);
+  return data === null ? undefined : toJobBytes('result', data);
 }
 
 /** Deserializes the result in a job's status, if there is a serializer. Throws SERIALIZATION_FAILED. */
-export function withResult(
+export function withDeserializedResult(
   status: JobStatus,
   serializer: Serializer<never, unknown> | undefined,
 ): ResultStatus<unknown> {
@@ -28,13 +28,13 @@ export function withResult(
   return { ...status, result: converted('deserialize', () => serializer.deserialize(result)) };
 }
 
-export function bytesOf(name: string, data: unknown): Uint8Array {
+export function toJobBytes(name: string, data: unknown): Uint8Array {
   let bytes: Uint8Array;
   try {
     if (data instanceof Uint8Array) bytes = data;
     else bytes = Buffer.from(typeof data === 'string' ? data : JSON.stringify(data));
   } catch {
-    throw invalid(name, 'bytes, a string or a JSON value', data);
+    throw invalidArgument(name, 'bytes, a string or a JSON value', data);
   }
   if (bytes.length <= JOB_RESULT_BYTES_MAX) return bytes;
   const message = `the ${name} has ${bytes.length} bytes, but at most ${JOB_RESULT_BYTES_MAX} are allowed; store it elsewhere, and pass a reference`;

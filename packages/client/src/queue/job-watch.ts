@@ -21,7 +21,7 @@ const CHECK_EVERY_MS = 2_000;
 /** Handler failures are forgotten after this time, because an idle worker has no success that would clear them. */
 const FAILURES_KEPT_MS = 60_000;
 
-export class JobWatch {
+export class JobMonitor {
   /** The job that is being processed in each of the worker's concurrency slots. */
   readonly current: (HeldJob | undefined)[] = [];
   readonly slowRecords: SlowRecords;

@@ -2,23 +2,23 @@
 import { Buffer } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
-import { RENEW, jobName } from '@relevo/client-core/work/held-job';
-import type { HeldJob, JobFailure } from '@relevo/client-core/work/held-job';
-import { originOf } from '@relevo/client-core/work/job-copy';
+import { RENEW_ACTION, jobName } from '@relevo/client-core/work/held-job';
+import type { HeldJob, AcknowledgementFailure } from '@relevo/client-core/work/held-job';
+import { originalJobName } from '@relevo/client-core/work/job-copy';
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
 import {
   DELAY_MAX_MS,
-  JOB_CANCELLED,
+  JOB_CANCELLED_MESSAGE,
   JOB_ERROR_LENGTH_MAX,
   JOB_ID_HEADER,
 } from '@relevo/domain/queue-headers';
 import { RelevoError } from '@relevo/client-connection/errors';
-import { checkNames, invalid } from '@relevo/client-connection/options';
+import { checkOptionNames, invalidArgument } from '@relevo/client-connection/options';
 import type { ConsumedRecord, DefaultData } from '../consumer/consumer-options.ts';
 import type { Deserializers } from '../consumer/deserializers.ts';
 import type { DecoderOf } from '../schemas/decoding.ts';
 import type { Serializer } from '../serializers.ts';
-import { bytesOf, resultBytes } from './job-results.ts';
+import { toJobBytes, serializeJobResult } from './job-results.ts';
 
 /** A result or progress, up to 16 KiB. Bytes are stored as they are, strings as UTF-8, and other values as JSON. */
 export type JobData = Uint8Array | string | number | boolean | object | null;
@@ -65,15 +65,20 @@ export interface Job<Key = DefaultData, Value = DefaultData> extends ConsumedRec
 }
 
 /** How a worker has ended an attempt. `given` is the result or the error, as the application gave it. */
-export interface Ending {
+export interface AttemptEnding {
   readonly action: JobAction;
   readonly given: unknown;
 }
 
-/** Is told how each attempt begins and ends. See `JobReports`. */
+/** Is told how each attempt begins and ends. See `JobOutcomeReporter`. */
 export interface AttemptListener<Key, Value> {
   started(held: HeldJob): void;
-  ended(job: Job<Key, Value>, held: HeldJob, ending: Ending, failure: JobFailure | undefined): void;
+  ended(
+    job: Job<Key, Value>,
+    held: HeldJob,
+    ending: AttemptEnding,
+    failure: AcknowledgementFailure | undefined,
+  ): void;
   lost(job: Job<Key, Value>, held: HeldJob): void;
 }
 
@@ -88,7 +93,7 @@ export interface JobContext<Key, Value> extends Deserializers<Key, Value> {
   readonly onEnded: (job: HeldJob) => void;
 }
 
-export const ACCEPT: JobAction = { case: 'accept', value: { result: undefined } };
+export const ACCEPT_ACTION: JobAction = { case: 'accept', value: { result: undefined } };
 
 export class DeliveredJob<Key, Value> implements Job<Key, Value> {
   readonly topic: string;
@@ -139,7 +144,7 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
   }
 
   get origin(): string {
-    return originOf({ ...this.#held.record, topic: this.topic });
+    return originalJobName({ ...this.#held.record, topic: this.topic });
   }
 
   get signal(): AbortSignal {
@@ -151,20 +156,20 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
   }
 
   async accept(result?: JobData): Promise<void> {
-    return this.#acknowledge(acceptWith(result, this.#context.result), result);
+    return this.#acknowledge(acceptWithResult(result, this.#context.result), result);
   }
 
   async release(options: ReleaseOptions = {}): Promise<void> {
-    checkNames('call of release', options, { delayMs: true, error: true });
+    checkOptionNames('call of release', options, { delayMs: true, error: true });
     const delayMs = options.delayMs === undefined ? undefined : checkedDelay(options.delayMs);
     return this.#acknowledge(
-      { case: 'release', value: { delayMs, error: errorText(options.error) } },
+      { case: 'release', value: { delayMs, error: truncatedErrorText(options.error) } },
       options.error,
     );
   }
 
   async postpone(options: { readonly delayMs: number }): Promise<void> {
-    checkNames('call of postpone', options, { delayMs: true });
+    checkOptionNames('call of postpone', options, { delayMs: true });
     return this.#acknowledge({
       case: 'postpone',
       value: { delayMs: checkedDelay(options.delayMs) },
@@ -172,15 +177,21 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
   }
 
   async reject(reason?: unknown): Promise<void> {
-    return this.#acknowledge({ case: 'reject', value: { reason: errorText(reason) } }, reason);
+    return this.#acknowledge(
+      { case: 'reject', value: { reason: truncatedErrorText(reason) } },
+      reason,
+    );
   }
 
   renew(): Promise<void> {
-    return this.#acknowledge(RENEW);
+    return this.#acknowledge(RENEW_ACTION);
   }
 
   async progress(progress: JobData): Promise<void> {
-    return this.#acknowledge({ case: 'renew', value: { progress: bytesOf('progress', progress) } });
+    return this.#acknowledge({
+      case: 'renew',
+      value: { progress: toJobBytes('progress', progress) },
+    });
   }
 
   #acknowledge(action: JobAction, given?: unknown): Promise<void> {
@@ -190,7 +201,7 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
       held.origin.acknowledge(held, action, (failure) => {
         if (isEnding) this.#context.reports?.ended(this, held, { action, given }, failure);
         if (failure !== undefined) return reject(acknowledgementError(held, action, failure));
-        warnIfFailed(this.#context.logger, held, action);
+        warnIfJobFailed(this.#context.logger, held, action);
         resolve();
       });
       if (held.ended !== undefined) this.#context.onEnded(held);
@@ -199,16 +210,16 @@ export class DeliveredJob<Key, Value> implements Job<Key, Value> {
 }
 
 /** Returns the action that accepts a job with this result. Throws if the result cannot be stored. */
-export function acceptWith(
+export function acceptWithResult(
   given: unknown,
   serializer: Serializer<unknown, unknown> | undefined,
 ): JobAction {
-  const result = resultBytes(given, serializer);
-  return result === undefined ? ACCEPT : { case: 'accept', value: { result } };
+  const result = serializeJobResult(given, serializer);
+  return result === undefined ? ACCEPT_ACTION : { case: 'accept', value: { result } };
 }
 
 /** Returns the error text that an action gives to the leader. */
-export const errorOf = (action: JobAction): string | undefined =>
+export const actionErrorText = (action: JobAction): string | undefined =>
   action.case === 'reject'
     ? action.value.reason
     : action.case === 'release'
@@ -216,21 +227,21 @@ export const errorOf = (action: JobAction): string | undefined =>
       : undefined;
 
 /** A new leader tells of a cancellation only in the reason with which it refuses the job's claim. */
-const isCancellation = (job: HeldJob, { message }: JobFailure): boolean =>
-  job.isCancelled || message.includes(JOB_CANCELLED);
+const isCancellation = (job: HeldJob, { message }: AcknowledgementFailure): boolean =>
+  job.isCancelled || message.includes(JOB_CANCELLED_MESSAGE);
 
 /** Logs a job if this confirmed acknowledgement was its rejection, or the release of its last attempt. */
-export function warnIfFailed(logger: Logger, job: HeldJob, action: JobAction): void {
+export function warnIfJobFailed(logger: Logger, job: HeldJob, action: JobAction): void {
   const isFinal = action.case === 'reject' || (action.case === 'release' && job.isLastAttempt);
   if (!isFinal || job.isCancelled) return;
-  const error = errorOf(action) ?? 'none was given';
+  const error = actionErrorText(action) ?? 'none was given';
   logger.warn('a job has failed for good', { job: jobName(job), attempt: job.attempt, error });
 }
 
 export function acknowledgementError(
   job: HeldJob,
   action: JobAction,
-  failure: JobFailure,
+  failure: AcknowledgementFailure,
 ): RelevoError {
   const { code, message } = failure;
   const outcomeUnknown = code === 'REQUEST_TIMED_OUT';
@@ -241,7 +252,7 @@ export function acknowledgementError(
 }
 
 /** Cuts an error message to the length that brokers store. `Buffer` replaces a surrogate pair that was cut in two. */
-export const errorText = (error: unknown): string | undefined =>
+export const truncatedErrorText = (error: unknown): string | undefined =>
   error === undefined
     ? undefined
     : Buffer.from(messageOf(error).slice(0, JOB_ERROR_LENGTH_MAX)).toString();
@@ -255,5 +266,5 @@ const isJobId = ({ key }: { readonly key: string }): boolean => key === JOB_ID_H
 function checkedDelay(delayMs: number): number {
   if (typeof delayMs === 'number' && delayMs >= 0 && delayMs <= DELAY_MAX_MS)
     return Math.ceil(delayMs);
-  throw invalid('delayMs', `a number from 0 to ${DELAY_MAX_MS} (30 days)`, delayMs);
+  throw invalidArgument('delayMs', `a number from 0 to ${DELAY_MAX_MS} (30 days)`, delayMs);
 }

@@ -10,7 +10,7 @@ const AHEAD_BYTES_MAX = 8 * 1024 * 1024;
 /** The weight of the latest job in the moving averages of job duration and size. */
 const WEIGHT = 1 / 8;
 
-export class Prefetch {
+export class PrefetchEstimator {
   readonly #max: number;
   #jobMs = 0;
   #jobBytes = 0;

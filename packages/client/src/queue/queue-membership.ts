@@ -9,7 +9,7 @@ import type {
   JoinQueueResponse,
   QueueSubscription,
 } from '@relevo/rpc/gen/client/queues';
-import { callError, isRetriable } from '@relevo/client-connection/errors';
+import { toRelevoError, isRetriable } from '@relevo/client-connection/errors';
 import type { RelevoError } from '@relevo/client-connection/errors';
 import { deferred, isDoneBefore } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
@@ -22,19 +22,19 @@ const SILENCE_MS = 5_000;
 const OVERDUE_MS = 4_000;
 /** How often a broker repeats its answer, unless it names another time. */
 const REPEAT_MS = 1_000;
-/** How often the worker looks whether it has something to report. A `Reporter` needs at least 2 s between looks. */
+/** How often the worker looks whether it has something to report. A `HealthReporter` needs at least 2 s between looks. */
 const REPORT_EVERY_MS = 2_050;
 /** How long to wait for the broker to confirm that the worker has left. */
 const LEAVE_MS = 2_000;
 /** One warning is logged for this many consecutive failures to join. */
 const FAILURES_PER_WARNING = 10;
 
-export interface MembershipEvents {
+export interface QueueMembershipEvents {
   /** Called when the worker first joins the queue, and again if it rejoins because the cluster was replaced. */
   onJoined(metadataIndex: number): void;
   /** Called for each message of the broker: every few seconds, and when the queue's settings change. */
   onHeard(answer: JoinQueueResponse): void;
-  /** Returns the report to send, if one is due. See `Reporter.next`. */
+  /** Returns the report to send, if one is due. See `HealthReporter.next`. */
   nextReport(mayBeLost: boolean): ReaderReport | undefined;
   onFailed(error: RelevoError): void;
 }
@@ -44,7 +44,7 @@ export class QueueMembership {
   joining: Wait | undefined;
   readonly #memberId: string;
   readonly #deps: LinkDeps;
-  readonly #events: MembershipEvents;
+  readonly #events: QueueMembershipEvents;
   readonly #subscription: QueueSubscription;
   #stream: MessageStream<JoinQueueRequest> | undefined;
   #timer: TimerHandle | undefined;
@@ -61,7 +61,7 @@ export class QueueMembership {
     memberId: string,
     subscription: QueueSubscription,
     deps: LinkDeps,
-    events: MembershipEvents,
+    events: QueueMembershipEvents,
   ) {
     this.#memberId = memberId;
     this.#subscription = subscription;
@@ -85,7 +85,7 @@ export class QueueMembership {
         // Ignore responses if the cluster id has changed since this stream was opened. The stream
         // then times out, and the worker rejoins, sending the queue's settings to the new cluster.
         const isCurrent = this.#stream === stream && clusterId === metadata.view.clusterId;
-        if (isCurrent && this.#left === undefined) this.#onAnswer(clusterId, answer);
+        if (isCurrent && this.#left === undefined) this.#onResponse(clusterId, answer);
       },
       onEnd: (error) => {
         if (this.#stream === stream)
@@ -102,7 +102,7 @@ export class QueueMembership {
       report: undefined,
       isPatient: true,
     });
-    this.#expectAnswer(SILENCE_MS);
+    this.#expectResponse(SILENCE_MS);
   }
 
   async leave(): Promise<void> {
@@ -111,11 +111,11 @@ export class QueueMembership {
     if (this.#stream === undefined) return;
     this.#left = deferred();
     this.#stream.end();
-    this.#expectAnswer(LEAVE_MS);
+    this.#expectResponse(LEAVE_MS);
     await isDoneBefore(this.#deps.deadline?.passed, this.#left.promise);
   }
 
-  #expectAnswer(withinMs: number): void {
+  #expectResponse(withinMs: number): void {
     this.#timer?.cancel();
     this.#timer = this.#deps.ports.timers.after(this.#deps.connections.allowing(withinMs), () => {
       const error = new RpcError('CANCELLED', `the broker has not answered for ${withinMs} ms`);
@@ -125,13 +125,13 @@ export class QueueMembership {
     });
   }
 
-  #onAnswer(clusterId: string, answer: JoinQueueResponse): void {
+  #onResponse(clusterId: string, answer: JoinQueueResponse): void {
     this.#events.onHeard(answer);
     this.#failures = 0;
     this.joining = undefined;
     if (answer.takesReports && this.#isNewStream) this.#report();
     this.#isNewStream = false;
-    this.#expectAnswer((answer.repeatMs || REPEAT_MS) + OVERDUE_MS);
+    this.#expectResponse((answer.repeatMs || REPEAT_MS) + OVERDUE_MS);
     if (this.#joinedClusterId === clusterId) return;
     this.#joinedClusterId = clusterId;
     this.#events.onJoined(answer.metadataIndex);
@@ -158,7 +158,7 @@ export class QueueMembership {
       !hasJoined && (error.code === 'UNKNOWN_TOPIC_OR_PARTITION' || error.code === 'DISK_FULL');
     const isTransient = isRetriable(error) || (hasJoined && error.code === undefined);
     if (cannotStart || !isTransient) {
-      this.#events.onFailed(callError(`joining queue "${group}"`, error));
+      this.#events.onFailed(toRelevoError(`joining queue "${group}"`, error));
       return;
     }
     const { clock, timers, random, logger } = this.#deps.ports;

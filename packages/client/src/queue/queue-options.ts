@@ -6,17 +6,17 @@ import {
   DAY_MS,
   checkFunction,
   checkMethods,
-  checkNames,
-  flag,
-  invalid,
-  list,
-  oneOf,
-  text,
-  wholeWithin,
+  checkOptionNames,
+  checkedBoolean,
+  invalidArgument,
+  checkedArray,
+  checkedChoice,
+  checkedString,
+  checkedInteger,
 } from '@relevo/client-connection/options';
-import type { NamesOf } from '@relevo/client-connection/options';
+import type { OptionNames } from '@relevo/client-connection/options';
 import type { ReadingOptions } from '../consumer/consumer-options.ts';
-import { HANDLING_NAMES, checkHandling } from '../handlers/handling-options.ts';
+import { HANDLING_OPTION_NAMES, checkHandlingOptions } from '../handlers/handling-options.ts';
 import type { HandlerContext, HandlingOptions } from '../handlers/handling-options.ts';
 import type { Isolation } from '../isolation.ts';
 import type { Serializer } from '../serializers.ts';
@@ -126,7 +126,7 @@ export interface WorkerSettings {
   readonly optionNames: ReadonlyMap<string, string>;
 }
 
-const NAMES: NamesOf<QueueOptions<never, never>> = {
+const NAMES: OptionNames<QueueOptions<never, never>> = {
   group: true,
   topics: true,
   prioritized: true,
@@ -149,7 +149,7 @@ const NAMES: NamesOf<QueueOptions<never, never>> = {
   resultRetentionMs: true,
   rateLimit: true,
 };
-const CALLBACK_NAMES: NamesOf<QueueRunOptions<never, never>> = {
+const CALLBACK_NAMES: OptionNames<QueueRunOptions<never, never>> = {
   onCompleted: true,
   onFailed: true,
   onAccepted: true,
@@ -159,18 +159,22 @@ const LOCK_MAX_MS = 12 * 3_600_000;
 
 /** Validates a queue worker's options and fills in defaults. Throws INVALID_ARGUMENT. */
 export function workerSettings<Key, Value>(options: QueueOptions<Key, Value>): WorkerSettings {
-  checkNames('queue', options, NAMES);
+  checkOptionNames('queue', options, NAMES);
   checkMethods('signal', options.signal, ['addEventListener', 'removeEventListener']);
-  const topics = [...new Set(list('topics', options.topics).map((name) => text('a topic', name)))];
+  const topics = [
+    ...new Set(
+      checkedArray('topics', options.topics).map((name) => checkedString('a topic', name)),
+    ),
+  ];
   if (topics.length === 0 || topics.length > WORKER_TOPICS_MAX) {
-    throw invalid('topics', `1 to ${WORKER_TOPICS_MAX} names`, topics);
+    throw invalidArgument('topics', `1 to ${WORKER_TOPICS_MAX} names`, topics);
   }
   return {
-    group: text('group', options.group),
+    group: checkedString('group', options.group),
     topics,
-    prioritized: flag('prioritized', options.prioritized ?? false),
-    concurrency: wholeWithin('concurrency', options.concurrency ?? 1, 1, WORKER_JOBS_MAX),
-    prefetch: wholeWithin('prefetch', options.prefetch ?? 500, 0, WORKER_JOBS_MAX),
+    prioritized: checkedBoolean('prioritized', options.prioritized ?? false),
+    concurrency: checkedInteger('concurrency', options.concurrency ?? 1, 1, WORKER_JOBS_MAX),
+    prefetch: checkedInteger('prefetch', options.prefetch ?? 500, 0, WORKER_JOBS_MAX),
     ...clusterSettings(options),
   };
 }
@@ -178,13 +182,13 @@ export function workerSettings<Key, Value>(options: QueueOptions<Key, Value>): W
 function clusterSettings(options: QueueSettings): Pick<WorkerSettings, 'settings' | 'optionNames'> {
   const optionNames = new Map<string, string>();
   const settings = new Map<string, string>();
-  checkHandling(options);
+  checkHandlingOptions(options);
   const { attempts, initialMs, maxMs, jitter } = options.retry ?? {};
   const { rateLimit } = options;
   if (rateLimit !== undefined) {
-    checkNames('rate limit', rateLimit, { max: true, perMs: true });
+    checkOptionNames('rate limit', rateLimit, { max: true, perMs: true });
     if (rateLimit.max === undefined || rateLimit.perMs === undefined)
-      throw invalid('rateLimit', 'an object with max and perMs', rateLimit);
+      throw invalidArgument('rateLimit', 'an object with max and perMs', rateLimit);
   }
   const values = {
     ...options,
@@ -207,17 +211,17 @@ function clusterSettings(options: QueueSettings): Pick<WorkerSettings, 'settings
     }
   };
   const between = (min: number, max: number) => (name: string, value: number) =>
-    wholeWithin(name, value, min, max);
+    checkedInteger(name, value, min, max);
   const among =
     (...allowed: string[]) =>
     (name: string, value: string) =>
-      oneOf(name, value, allowed);
+      checkedChoice(name, value, allowed);
   add(['from'], 'share.auto.offset.reset', among('earliest', 'latest'));
   add(['attempts', 'retry.attempts'], 'share.delivery.count.limit', between(1, 1000));
   add(['backoffMs', 'retry.initialMs'], 'share.retry.backoff.ms', between(0, DELAY_MAX_MS));
   add(['backoffMaxMs', 'retry.maxMs'], 'share.retry.backoff.max.ms', between(0, DELAY_MAX_MS));
   add(['retry.jitter'], 'share.retry.backoff.jitter', (_, part) => part);
-  add(['deadLetterTopic'], 'errors.deadletterqueue.topic.name', text);
+  add(['deadLetterTopic'], 'errors.deadletterqueue.topic.name', checkedString);
   add(['ordering', 'by'], 'share.ordering', among('none', 'key'));
   add(['lockMs'], 'share.record.lock.duration.ms', between(100, LOCK_MAX_MS));
   add(['isolation'], 'share.isolation.level', among('read_uncommitted', 'read_committed'));
@@ -232,18 +236,18 @@ export function jobRunOptions<Key, Value>(
   first: AnyRunOptions<Key, Value> | JobHandler<Key, Value>,
   more: QueueRunOptions<Key, Value>,
 ): AnyRunOptions<Key, Value> {
-  checkNames('call of run', more, CALLBACK_NAMES);
+  checkOptionNames('call of run', more, CALLBACK_NAMES);
   const options: AnyRunOptions<Key, Value> =
     typeof first === 'function' ? { ...more, handler: (job) => first(job) } : first;
   if (typeof options === 'object')
-    checkNames("worker's run", options, {
+    checkOptionNames("worker's run", options, {
       handler: true,
       result: true,
-      ...HANDLING_NAMES,
+      ...HANDLING_OPTION_NAMES,
       ...CALLBACK_NAMES,
     });
   if (typeof options?.handler !== 'function')
-    throw invalid('the handler', 'a function', options?.handler ?? first);
+    throw invalidArgument('the handler', 'a function', options?.handler ?? first);
   checkMethods('result', options.result, ['serialize']);
   checkFunction('onCompleted', options.onCompleted);
   checkFunction('onFailed', options.onFailed);
@@ -253,7 +257,10 @@ export function jobRunOptions<Key, Value>(
 }
 
 /** Adds the options of `run`, which take precedence. Throws INVALID_ARGUMENT. */
-export const withHandling = (worker: WorkerSettings, run: HandlingOptions): WorkerSettings => ({
+export const withJobRunOptions = (
+  worker: WorkerSettings,
+  run: HandlingOptions,
+): WorkerSettings => ({
   ...worker,
   concurrency: run.concurrency ?? worker.concurrency,
   settings: new Map([...worker.settings, ...clusterSettings(run).settings]),

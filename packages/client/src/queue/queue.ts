@@ -1,49 +1,49 @@
 /** A queue worker. It joins its share group when the application calls `start` or `run`, or begins to iterate. */
 import { messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
-import { GIVE_BACK, jobName } from '@relevo/client-core/work/held-job';
-import type { HeldJob, JobFailure } from '@relevo/client-core/work/held-job';
+import { GIVE_BACK_ACTION, jobName } from '@relevo/client-core/work/held-job';
+import type { HeldJob, AcknowledgementFailure } from '@relevo/client-core/work/held-job';
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
 import {
   RelevoError,
   abortedError,
-  callError,
+  toRelevoError,
   callbackError,
   closedError,
 } from '@relevo/client-connection/errors';
-import { DAY_MS, checkNames, within } from '@relevo/client-connection/options';
+import { DAY_MS, checkOptionNames, checkedNumber } from '@relevo/client-connection/options';
 import { deferred, isDoneBefore, onAbort } from '@relevo/client-connection/waiting';
 import { CLOSE_TIMEOUT_MS } from '../close-deadline.ts';
 import type { DefaultData } from '../consumer/consumer-options.ts';
 import { deserializersOf } from '../consumer/deserializers.ts';
 import type { Figures } from '../figures.ts';
 import type { LinkDeps } from '../group/coordinator-link.ts';
-import { ErrorStacks } from '../handlers/error-stacks.ts';
+import { StackDeduplicator } from '../handlers/error-stacks.ts';
 import type { HandlerContext } from '../handlers/handling-options.ts';
-import { withTimeout } from '../handlers/timeout.ts';
+import { withHandlerTimeout } from '../handlers/timeout.ts';
 import { isUnrecoverable } from '../handlers/unrecoverable-error.ts';
-import { handlerProblem, missingTopics, waitProblems } from '../health/activity.ts';
+import { handlerProblem, missingTopicProblems, waitProblems } from '../health/activity.ts';
 import type { Activity } from '../health/health.ts';
-import { Reporter } from '../health/reporter.ts';
-import { PendingCalls, SCHEMA_LOOKUP, withWork } from '../health/pending-calls.ts';
+import { HealthReporter } from '../health/reporter.ts';
+import { PendingCalls, SCHEMA_LOOKUP_CALL, withUnfinishedWork } from '../health/pending-calls.ts';
 import { isSchemaPending } from '../schemas/registry.ts';
 import type { DecoderOf } from '../schemas/decoding.ts';
 import type { Tracing } from '../tracing/tracing.ts';
 import { JobFeed } from './job-feed.ts';
 import type { StartedJob } from './job-feed.ts';
-import { JobReports } from './job-reports.ts';
-import { JobWatch } from './job-watch.ts';
+import { JobOutcomeReporter } from './job-reports.ts';
+import { JobMonitor } from './job-watch.ts';
 import {
-  ACCEPT,
+  ACCEPT_ACTION,
   DeliveredJob,
-  acceptWith,
+  acceptWithResult,
   acknowledgementError,
-  errorText,
-  warnIfFailed,
+  truncatedErrorText,
+  warnIfJobFailed,
 } from './job.ts';
-import type { Ending, Job, JobContext } from './job.ts';
+import type { AttemptEnding, Job, JobContext } from './job.ts';
 import { QueueMembership } from './queue-membership.ts';
-import { jobRunOptions, withHandling, workerSettings } from './queue-options.ts';
+import { jobRunOptions, withJobRunOptions, workerSettings } from './queue-options.ts';
 import type {
   AnyRunOptions,
   JobHandler,
@@ -54,7 +54,7 @@ import type {
   WorkerSettings,
 } from './queue-options.ts';
 import type { QueuesAdmin } from './queues-admin.ts';
-import { SettingsWatch } from './settings-watch.ts';
+import { QueueSettingsWatch } from './settings-watch.ts';
 import { untilStartOffsets } from './start-offsets.ts';
 
 export interface QueueDeps extends LinkDeps {
@@ -70,10 +70,10 @@ const RELEASE: JobAction = { case: 'release', value: { delayMs: undefined, error
 
 /** Stands in for the deserializers of an unreadable job. Only `onFailed` gets that job, and its type allows undefined. */
 const UNREAD = { serialize: () => null, deserialize: () => undefined as never };
-const ACCEPTED: Ending = { action: ACCEPT, given: undefined };
+const ACCEPTED: AttemptEnding = { action: ACCEPT_ACTION, given: undefined };
 
-const rejection = (error: unknown): Ending => ({
-  action: { case: 'reject', value: { reason: errorText(error) } },
+const rejection = (error: unknown): AttemptEnding => ({
+  action: { case: 'reject', value: { reason: truncatedErrorText(error) } },
   given: error,
 });
 
@@ -88,15 +88,15 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   readonly #deps: QueueDeps;
   #feed: JobFeed;
   #membership: QueueMembership | undefined;
-  readonly #watch: JobWatch;
+  readonly #monitor: JobMonitor;
   readonly #calls: PendingCalls;
-  readonly #stacks = new ErrorStacks();
-  readonly #settingsWatch: SettingsWatch;
+  readonly #stacks = new StackDeduplicator();
+  readonly #settingsWatch: QueueSettingsWatch;
   readonly #context: JobContext<Key, Value>;
   readonly #ignoreFailure: () => void;
   readonly #stopListening: () => void;
   /** Resolves when the timeout of `close` expires, which ends its wait for running jobs. */
-  readonly #mayLeave = deferred<void>();
+  readonly #closeTimedOut = deferred<void>();
   readonly #closed = deferred<void>();
   /** One callback for each job that is waiting for its schema to load. Closing calls them to end the waits. */
   readonly #schemaWaits = new Set<() => void>();
@@ -104,7 +104,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   readonly #joined = deferred<void>();
   readonly #stopStarting = new AbortController();
   readonly #loops: Promise<void>[] = [];
-  #reports: JobReports<Key, Value> | undefined;
+  #reports: JobOutcomeReporter<Key, Value> | undefined;
   #starting: Promise<void> | undefined;
   #leftToRejoin: Promise<void> | undefined;
   #isUsed = false;
@@ -119,11 +119,11 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     this.group = settings.group;
     this.memberId = memberId;
     this.#settings = settings;
-    this.#watch = new JobWatch(settings.group, ports);
+    this.#monitor = new JobMonitor(settings.group, ports);
     this.#calls = new PendingCalls(ports.clock);
     this.#deps = deps;
-    this.#settingsWatch = new SettingsWatch(ports.logger);
-    this.#settingsWatch.heard(settings, { settings: [], warnings: [] });
+    this.#settingsWatch = new QueueSettingsWatch(ports.logger);
+    this.#settingsWatch.onJoinResponse(settings, { settings: [], warnings: [] });
     this.#feed = new JobFeed(settings, deps);
     this.#context = {
       ...deserializersOf(options),
@@ -131,7 +131,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
       reports: undefined,
       logger: ports.logger,
       decoderOf: deps.decoderOf,
-      onEnded: (job) => this.#feed.ended(job),
+      onEnded: (job) => this.#feed.releaseSlot(job),
     };
     const { signal } = options;
     const abort = (): void => this.#fail(abortedError(this.#name, { cause: signal?.reason }));
@@ -150,15 +150,17 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     this.#join();
     try {
       let started: StartedJob | undefined;
-      while ((started = this.#feed.after(started) ?? (await this.#feed.next())) !== undefined) {
-        let job = this.#jobOf(started);
+      while (
+        (started = this.#feed.finishAndTakeNext(started) ?? (await this.#feed.next())) !== undefined
+      ) {
+        let job = this.#deserializeJob(started);
         while (job instanceof Promise) {
           await job;
-          job = this.#jobOf(started);
+          job = this.#deserializeJob(started);
         }
-        this.#watch.current[0] = started.held;
+        this.#monitor.current[0] = started.held;
         if (job !== undefined) yield job;
-        this.#watch.current[0] = undefined;
+        this.#monitor.current[0] = undefined;
       }
       await this.#closed.promise;
     } finally {
@@ -182,7 +184,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     more: QueueRunOptions<Key, Value> = {},
   ): Promise<void> {
     const options = jobRunOptions(first, more);
-    const settings = withHandling(this.#settings, options);
+    const settings = withJobRunOptions(this.#settings, options);
     this.#begin();
     this.#settings = settings;
     // The options of `run` may change queue settings, which are sent only when joining. So if
@@ -191,20 +193,20 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     this.#join();
     const { tracing, ports, queues } = this.#deps;
     this.#context.result = options.result;
-    this.#context.reports = this.#reports = new JobReports(options, {
+    this.#context.reports = this.#reports = new JobOutcomeReporter(options, {
       ...ports,
       memberId: this.memberId,
       isLastAttempt: (job) => this.#feed.isLastAttempt(job),
       statusOf: (job, call) => queues.job(this.group, job, call),
       onExhausted: (job) =>
-        this.#settingsWatch.exhausted(this.#settings, job, ports.clock.wallMs()),
+        this.#settingsWatch.onAttemptsExhausted(this.#settings, job, ports.clock.wallMs()),
       onThrown: (error) => {
         // `run` may have resolved already, so it cannot be relied on to tell of this error.
         if (this.#isClosing) ports.logger.warn(error.message, { group: this.group });
         else this.#fail(error);
       },
     });
-    const handler: Handle<Key, Value> = withTimeout(
+    const handler: Handle<Key, Value> = withHandlerTimeout(
       options.handler,
       { timeoutMs: options.timeoutMs, timers: ports.timers, closed: this.#closed.promise },
       (job: DeliveredJob<Key, Value>) => DeliveredJob.controllerOf(job),
@@ -213,10 +215,10 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
       tracing === undefined
         ? handler
         : (job, context) => tracing.handle(this.group, [job], () => handler(job, context));
-    this.#watch.slowRecords.hasTimeout = options.timeoutMs !== undefined;
-    this.#watch.slowRecords.call = 'handler';
+    this.#monitor.slowRecords.hasTimeout = options.timeoutMs !== undefined;
+    this.#monitor.slowRecords.call = 'handler';
     for (let loop = 0; loop < settings.concurrency; loop++) {
-      this.#loops[loop] = this.#work(loop, handle, options).catch((error: unknown) =>
+      this.#loops[loop] = this.#workLoop(loop, handle, options).catch((error: unknown) =>
         this.#fail(callbackError('onError', error)),
       );
     }
@@ -241,18 +243,18 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   /** Returns what the worker itself knows, without what the leaders have told it. */
   static #ownActivityOf<Key, Value>(queue: Queue<Key, Value>): Activity {
     const { metadata, ports } = queue.#deps;
-    const { oldestMs, troubles } = queue.#watch.state();
+    const { oldestMs, troubles } = queue.#monitor.state();
     const problems = [
       ...waitProblems('unavailable', queue.#membership?.joining ?? queue.#feed.stall, ports.clock),
       // Queues need a controller. Without one, a worker may also be missing the jobs of new leaders.
       ...waitProblems('unavailable', metadata.doubt, ports.clock),
-      ...missingTopics(queue.#settings.topics, metadata.view),
+      ...missingTopicProblems(queue.#settings.topics, metadata.view),
       ...troubles.map(handlerProblem),
     ];
     const state = queue.#membership?.hasJoined === true ? 'idle' : 'starting';
     // A handler can outlast its job's lock, and a loop can go on without acknowledging its job.
     return queue.#calls.addTo(
-      withWork(withWork({ state, problems }, oldestMs), queue.#feed.oldestMs),
+      withUnfinishedWork(withUnfinishedWork({ state, problems }, oldestMs), queue.#feed.oldestMs),
     );
   }
 
@@ -262,10 +264,10 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
    * hold a job.
    */
   async close(options: { readonly timeoutMs?: number } = {}): Promise<void> {
-    checkNames('call of close', options, { timeoutMs: true });
+    checkOptionNames('call of close', options, { timeoutMs: true });
     const handlersMs = this.#deps.deadline?.handlersMs ?? CLOSE_TIMEOUT_MS;
-    const timeoutMs = within('timeoutMs', options.timeoutMs ?? handlersMs, 0, DAY_MS);
-    const timer = this.#deps.ports.timers.after(timeoutMs, () => this.#mayLeave.resolve());
+    const timeoutMs = checkedNumber('timeoutMs', options.timeoutMs ?? handlersMs, 0, DAY_MS);
+    const timer = this.#deps.ports.timers.after(timeoutMs, () => this.#closeTimedOut.resolve());
     await (this.#isClosing ? this.#closed.promise : this.#leave());
     timer.cancel();
   }
@@ -285,7 +287,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
       throw new RelevoError('INVALID_ARGUMENT', message);
     }
     this.#isUsed = true;
-    this.#watch.start();
+    this.#monitor.start();
   }
 
   async #start(): Promise<void> {
@@ -307,14 +309,14 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     const { clientId } = this.#deps;
     const onFailed = (error: RelevoError): void => this.#fail(error);
     this.#feed = new JobFeed(this.#settings, this.#deps);
-    const reporter = new Reporter(this.#deps.ports.clock, {
+    const reporter = new HealthReporter(this.#deps.ports.clock, {
       activity: () => Queue.#ownActivityOf(this),
     });
     this.#membership = new QueueMembership(memberId, { ...this.#settings, clientId }, this.#deps, {
       onHeard: (answer) => {
-        this.#settingsWatch.heard(this.#settings, answer);
+        this.#settingsWatch.onJoinResponse(this.#settings, answer);
         // Compare only once the options of `run` are known, and have been sent to the broker.
-        if (this.#isUsed && !this.#leftToRejoin) this.#settingsWatch.compare(this.#settings);
+        if (this.#isUsed && !this.#leftToRejoin) this.#settingsWatch.logDifferences(this.#settings);
       },
       nextReport: (mayBeLost) => reporter.next(mayBeLost),
       onJoined: (metadataIndex) => {
@@ -331,7 +333,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     // Also wait for the handlers to return: one may still use the client after acknowledging its
     // job.
     const work = Promise.all([this.#feed.stop(), ...(handlersMs === undefined ? [] : this.#loops)]);
-    await isDoneBefore(near, Promise.race([work, this.#mayLeave.promise]));
+    await isDoneBefore(near, Promise.race([work, this.#closeTimedOut.promise]));
     await this.#feed.leave();
     await this.#membership?.leave();
     this.#membership = undefined;
@@ -347,7 +349,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     this.#stopStarting.abort();
     await (this.#leftToRejoin ?? this.#disconnect());
     if (this.#reports) await this.#reports.close(this.#deps.deadline?.passed);
-    this.#watch.stop();
+    this.#monitor.stop();
     this.#deps.onClosed(this.#failure);
     this.#closed.resolve();
   }
@@ -358,10 +360,13 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   }
 
   /** Deserializes a job. Returns a promise while its schema loads, or undefined if the job must be skipped. */
-  #jobOf({ held, bytes }: StartedJob): DeliveredJob<Key, Value> | Promise<void> | undefined {
+  #deserializeJob({
+    held,
+    bytes,
+  }: StartedJob): DeliveredJob<Key, Value> | Promise<void> | undefined {
     if (this.#isClosing || held.ended !== undefined || held.isCancelled) {
-      held.origin.acknowledge(held, GIVE_BACK);
-      this.#feed.ended(held);
+      held.origin.acknowledge(held, GIVE_BACK_ACTION);
+      this.#feed.releaseSlot(held);
       return undefined;
     }
     this.#context.reports?.started(held);
@@ -369,7 +374,7 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
     try {
       job = new DeliveredJob(held, this.#context);
     } catch (error) {
-      if (isSchemaPending(error)) return this.#hold(held, error.loading);
+      if (isSchemaPending(error)) return this.#holdUntilSchemaLoads(held, error.loading);
       this.#rejectUnreadable(held, error);
     }
     this.#deps.figures.recordsConsumed++;
@@ -380,27 +385,27 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   #rejectUnreadable(held: HeldJob, cause: unknown): void {
     const message = `the job cannot be deserialized: ${messageOf(cause)}`;
     const ending = rejection(new RelevoError('SERIALIZATION_FAILED', message, { cause }));
-    this.#warn('a job was rejected', held, errorText(message));
+    this.#warn('a job was rejected', held, truncatedErrorText(message));
     const context = { ...this.#context, key: UNREAD, value: UNREAD, decoderOf: undefined };
     const job = new DeliveredJob<Key, Value>(held, context);
     held.origin.acknowledge(held, ending.action, (failure) =>
       context.reports?.ended(job, held, ending, failure),
     );
-    this.#feed.ended(held);
+    this.#feed.releaseSlot(held);
   }
 
   /** Keeps a job's lock renewed while its schema loads. If loading fails, the whole worker closes with that error. */
-  async #hold(held: HeldJob, loading: Promise<void>): Promise<void> {
+  async #holdUntilSchemaLoads(held: HeldJob, loading: Promise<void>): Promise<void> {
     const wait = deferred<void>();
     const end = (): void => wait.resolve();
     this.#schemaWaits.add(end);
     held.renewal = 'automatic';
     loading.then(end, (error: unknown) => {
-      if (!this.#isClosing) this.#fail(callError(this.#name, error));
+      if (!this.#isClosing) this.#fail(toRelevoError(this.#name, error));
     });
     const { partition, offset } = held.record;
     await this.#calls.track(
-      { ...SCHEMA_LOOKUP, topic: held.topic, partition, offset },
+      { ...SCHEMA_LOOKUP_CALL, topic: held.topic, partition, offset },
       wait.promise,
     );
     held.renewal = 'manual';
@@ -408,28 +413,30 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   }
 
   /** Handles jobs one at a time, without awaiting their acknowledgements. `run` starts `concurrency` such loops. */
-  async #work(
+  async #workLoop(
     loop: number,
     handler: Handle<Key, Value>,
     options: QueueRunOptions<Key, Value>,
   ): Promise<void> {
     let started: StartedJob | undefined;
-    while ((started = this.#feed.after(started) ?? (await this.#feed.next())) !== undefined) {
+    while (
+      (started = this.#feed.finishAndTakeNext(started) ?? (await this.#feed.next())) !== undefined
+    ) {
       const { held } = started;
-      let job = this.#jobOf(started);
+      let job = this.#deserializeJob(started);
       while (job instanceof Promise) {
         await job;
-        job = this.#jobOf(started);
+        job = this.#deserializeJob(started);
       }
       if (job === undefined) continue;
       held.renewal = 'automatic';
-      this.#watch.current[loop] = held;
+      this.#monitor.current[loop] = held;
       try {
         // Pass the job also as the handler's `{ signal, attempt }` argument. Its `signal` is a
         // getter, so no AbortController is created unless the handler uses it.
         const returned = await handler(job, job);
         if (held.isCancelled) continue;
-        this.#watch.succeeded();
+        this.#monitor.succeeded();
         // Skip the accept if the handler has acknowledged the job itself. If the lock was lost
         // instead, go on: the accept then fails, which reports the loss.
         if (held.ended !== undefined && !job.signal.aborted) continue;
@@ -438,29 +445,29 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
         if (held.isCancelled) continue;
         const action: JobAction = {
           case: 'release',
-          value: { delayMs: undefined, error: errorText(error) },
+          value: { delayMs: undefined, error: truncatedErrorText(error) },
         };
         const ending = isUnrecoverable(error) ? rejection(error) : { action, given: error };
         this.#end(job, held, ending, options);
-        this.#watch.failed(held, error);
+        this.#monitor.failed(held, error);
         if (options.onError === undefined)
-          this.#warn('the handler of a job failed', held, error, this.#stacks.firstOf(error));
+          this.#warn('the handler of a job failed', held, error, this.#stacks.stackIfNew(error));
         else options.onError(job, error);
       } finally {
         // The handler of a cancelled job has stopped, so the leader may now finish the job and free its key.
         if (held.isCancelled) held.origin.acknowledge(held, RELEASE);
-        this.#watch.current[loop] = undefined;
-        this.#feed.ended(held);
+        this.#monitor.current[loop] = undefined;
+        this.#feed.releaseSlot(held);
       }
     }
   }
 
   /** Returns how a job ends whose handler has returned this value. */
-  #successWith(returned: unknown): Ending {
+  #successWith(returned: unknown): AttemptEnding {
     const { result } = this.#context;
     if (result === undefined) return ACCEPTED;
     try {
-      return { action: acceptWith(returned, result), given: returned };
+      return { action: acceptWithResult(returned, result), given: returned };
     } catch (cause) {
       // A retry would repeat the handler's work, and most likely fail in the same way.
       const message = `the handler has succeeded, but its result was not stored: ${messageOf(cause)}`;
@@ -472,14 +479,14 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   #end(
     job: Job<Key, Value>,
     held: HeldJob,
-    ending: Ending,
+    ending: AttemptEnding,
     options: QueueRunOptions<Key, Value>,
   ): void {
     const { action } = ending;
     const isFirst = held.ended === undefined;
-    const done = (failure: JobFailure | undefined): void => {
+    const done = (failure: AcknowledgementFailure | undefined): void => {
       if (action.case === 'accept') this.#accepted(job, held, failure, options);
-      else if (failure === undefined) warnIfFailed(this.#deps.ports.logger, held, action);
+      else if (failure === undefined) warnIfJobFailed(this.#deps.ports.logger, held, action);
       if (isFirst) this.#context.reports?.ended(job, held, ending, failure);
     };
     held.origin.acknowledge(held, action, done, action.case === 'accept');
@@ -488,10 +495,11 @@ export class Queue<Key = DefaultData, Value = DefaultData> {
   #accepted(
     job: Job<Key, Value>,
     held: HeldJob,
-    failure: JobFailure | undefined,
+    failure: AcknowledgementFailure | undefined,
     { onAccepted }: QueueRunOptions<Key, Value>,
   ): void {
-    const error = failure === undefined ? undefined : acknowledgementError(held, ACCEPT, failure);
+    const error =
+      failure === undefined ? undefined : acknowledgementError(held, ACCEPT_ACTION, failure);
     try {
       if (onAccepted !== undefined) onAccepted(job, error);
       else if (error !== undefined) this.#warn('a finished job may come again', held, error);

@@ -11,26 +11,26 @@ import { RelevoError } from '@relevo/client-connection/errors';
 import {
   checkFunction,
   checkMethods,
-  flag,
-  invalid,
-  list,
-  oneOf,
-  text,
-  wholeWithin,
+  checkedBoolean,
+  invalidArgument,
+  checkedArray,
+  checkedChoice,
+  checkedString,
+  checkedInteger,
 } from '@relevo/client-connection/options';
 import { sleepUnlessAborted } from '@relevo/client-connection/waiting';
 import { explainOldBroker } from '../admin-calls.ts';
-import { checkCall, checkConfig, configMap } from '../admin-options.ts';
+import { checkAdminCallOptions, checkConfig, configMap } from '../admin-options.ts';
 import type { AdminCallOptions } from '../admin-options.ts';
-import { checkGroup, checkReset } from '../groups-admin-options.ts';
+import { checkGroupId, checkOffsetReset } from '../groups-admin-options.ts';
 import type { OffsetReset } from '../groups-admin-options.ts';
 import { GroupsAdmin } from '../groups-admin.ts';
 import type { Call, ListedGroups, ResetOffset } from '../groups-admin.ts';
-import { checkedId } from '../producer/prepared-record.ts';
+import { checkedRecordId } from '../producer/prepared-record.ts';
 import { bufferOf } from './job.ts';
-import { TIMEOUT_MS, withRecords } from './job-records.ts';
+import { TIMEOUT_MS, withJobRecords } from './job-records.ts';
 import type { RecordsDeps } from './job-records.ts';
-import { withResult } from './job-results.ts';
+import { withDeserializedResult } from './job-results.ts';
 import type {
   DescribedQueue,
   DescribedQueueSetting,
@@ -52,7 +52,7 @@ import type {
   ResultWait,
   RetriedJob,
 } from './queues-admin-types.ts';
-import { redrive } from './redrive.ts';
+import { redriveDeadLetters } from './redrive.ts';
 
 const PEEK_MAX = 1_000;
 const PAUSED = 'share.paused';
@@ -82,14 +82,14 @@ export class QueuesAdmin {
 
   /** Lists the queues, sorted by name. */
   async list(options: AdminCallOptions = {}): Promise<ListedGroups> {
-    checkCall('call of queues.list', options);
+    checkAdminCallOptions('call of queues.list', options);
     return this.#groups.list([], options);
   }
 
   /** Returns a queue's workers, partitions and settings. Rejects with GROUP_ID_NOT_FOUND for an unknown queue. */
   async describe(group: string, options: AdminCallOptions = {}): Promise<DescribedQueue> {
-    checkCall('call of queues.describe', options);
-    const what = `describing queue "${checkGroup(group)}"`;
+    checkAdminCallOptions('call of queues.describe', options);
+    const what = `describing queue "${checkGroupId(group)}"`;
     const answer = await this.#call(methods.describeQueue, { group }, what, options);
     const values = new Map(answer.settings.map(({ name, value }) => [name, value]));
     const topic = values.get('errors.deadletterqueue.topic.name');
@@ -112,10 +112,10 @@ export class QueuesAdmin {
     unset = [],
     ...options
   }: QueueChange): Promise<readonly DescribedQueueSetting[]> {
-    checkCall('call of queues.alter', options);
+    checkAdminCallOptions('call of queues.alter', options);
     checkConfig('set', set);
-    for (const name of list('unset', unset)) text('a setting', name);
-    const what = `changing the settings of queue "${checkGroup(group)}"`;
+    for (const name of checkedArray('unset', unset)) checkedString('a setting', name);
+    const what = `changing the settings of queue "${checkGroupId(group)}"`;
     const request = { group, set: configMap(set), unset };
     const { settings } = await this.#call(methods.alterQueue, request, what, options);
     for (const { warning } of settings)
@@ -140,14 +140,14 @@ export class QueuesAdmin {
    * `execute`, it is a dry run. Rejects with NON_EMPTY_GROUP if the queue has workers.
    */
   async reset(options: OffsetReset): Promise<readonly ResetOffset[]> {
-    checkReset(options);
+    checkOffsetReset(options);
     return this.#groups.reset(options, options);
   }
 
   /** Deletes the state and the settings of the queue. Its topics stay. Rejects with NON_EMPTY_GROUP or GROUP_ID_NOT_FOUND. */
   async delete(group: string, options: AdminCallOptions = {}): Promise<void> {
-    checkCall('call of queues.delete', options);
-    await this.#groups.delete(checkGroup(group), options);
+    checkAdminCallOptions('call of queues.delete', options);
+    await this.#groups.delete(checkGroupId(group), options);
   }
 
   /** Returns a job's state, progress, and its result as the serializer `result` reads it. */
@@ -166,13 +166,13 @@ export class QueuesAdmin {
     receipt: JobReceipt | JobName,
     options: Partial<ResultLookup<unknown>> = {},
   ): Promise<ResultStatus<unknown>> {
-    checkCall('call of queues.job', options, { result: true });
+    checkAdminCallOptions('call of queues.job', options, { result: true });
     checkMethods('result', options.result, ['deserialize']);
     const { asked, label } = askedJob(receipt);
-    const what = `looking up ${label} in queue "${checkGroup(group)}"`;
+    const what = `looking up ${label} in queue "${checkGroupId(group)}"`;
     const request = { group, ...asked };
     const status = await this.#call(methods.getJob, request, what, options);
-    return withResult(statusOf(asked.topic, asked.partition, status), options.result);
+    return withDeserializedResult(statusOf(asked.topic, asked.partition, status), options.result);
   }
 
   /**
@@ -184,9 +184,9 @@ export class QueuesAdmin {
     receipt: JobReceipt | JobName,
     options: AdminCallOptions = {},
   ): Promise<JobCancellation> {
-    checkCall('call of queues.cancel', options);
+    checkAdminCallOptions('call of queues.cancel', options);
     const { asked, label } = askedJob(receipt);
-    const what = `cancelling ${label} in queue "${checkGroup(group)}"`;
+    const what = `cancelling ${label} in queue "${checkGroupId(group)}"`;
     // The call names the job's place too, or its repeat could cancel a newer job with that name.
     const { partition, offset } = asked.jobId ? await this.job(group, receipt, options) : asked;
     const request = { group, ...asked, partition, offset };
@@ -216,9 +216,9 @@ export class QueuesAdmin {
     receipt: JobReceipt | JobName,
     options: AdminCallOptions = {},
   ): Promise<RetriedJob> {
-    checkCall('call of queues.retry', options);
+    checkAdminCallOptions('call of queues.retry', options);
     const { asked, label } = askedJob(receipt);
-    const what = `retrying ${label} in queue "${checkGroup(group)}"`;
+    const what = `retrying ${label} in queue "${checkGroupId(group)}"`;
     const { topic, partition, offset } = asked.jobId
       ? await this.job(group, receipt, options)
       : asked;
@@ -234,10 +234,10 @@ export class QueuesAdmin {
     group: string,
     { limit = 100, skip = 0, ...options }: FailedJobsQuery = {},
   ): Promise<FailedJobs> {
-    checkCall('call of queues.failed', options);
-    wholeWithin('limit', limit, 1, 1000);
-    wholeWithin('skip', skip, 0, 2 ** 31 - 1);
-    const what = `listing the failed jobs of queue "${checkGroup(group)}"`;
+    checkAdminCallOptions('call of queues.failed', options);
+    checkedInteger('limit', limit, 1, 1000);
+    checkedInteger('skip', skip, 0, 2 ** 31 - 1);
+    const what = `listing the failed jobs of queue "${checkGroupId(group)}"`;
     return this.#call(methods.listFailedJobs, { group, limit, skip }, what, options);
   }
 
@@ -254,7 +254,7 @@ export class QueuesAdmin {
     receipt: JobReceipt | JobName,
     { onChange, ...options }: JobWait = {},
   ): Promise<JobStatus> {
-    checkCall('call of queues.waitForJob', options, { result: true });
+    checkAdminCallOptions('call of queues.waitForJob', options, { result: true });
     checkFunction('onChange', onChange);
     const { clock, timers, random } = this.#deps.ports;
     const { timeoutMs = TIMEOUT_MS, signal } = options;
@@ -288,12 +288,12 @@ export class QueuesAdmin {
     group: string,
     { topic: only, state, after, limit = 10, ...options }: QueuePeek = {},
   ): Promise<readonly PeekedJob[]> {
-    checkCall('call of queues.peek', options);
-    wholeWithin('limit', limit, 1, 1000);
-    if (only !== undefined) text('topic', only);
-    if (state !== undefined) oneOf('state', state, LISTED_STATES);
+    checkAdminCallOptions('call of queues.peek', options);
+    checkedInteger('limit', limit, 1, 1000);
+    if (only !== undefined) checkedString('topic', only);
+    if (state !== undefined) checkedChoice('state', state, LISTED_STATES);
     if (after !== undefined && askedJob(after).asked.jobId !== undefined)
-      throw invalid('after', 'a job with { topic, partition, offset }', after);
+      throw invalidArgument('after', 'a job with { topic, partition, offset }', after);
     const { partitions, settings } = await this.describe(group, options);
     if (only !== undefined && partitions.every(({ topic }) => topic !== only)) {
       const message = `queue "${group}" has never read the topic "${only}"; describe the queue to see its topics`;
@@ -330,7 +330,7 @@ export class QueuesAdmin {
           throw new RelevoError('UNSUPPORTED_VERSION', message);
         }
         const statuses = jobs.map((job) => statusOf(topic, partition, job));
-        const { found, endOffset } = await withRecords(this.#deps, statuses, reading);
+        const { found, endOffset } = await withJobRecords(this.#deps, statuses, reading);
         peeked.push(...found.slice(0, limit - peeked.length));
         const last = canSelect ? jobs[wanted - 1] : undefined;
         fromOffset = last && last.offset < endOffset ? last.offset + 1 : undefined;
@@ -352,10 +352,10 @@ export class QueuesAdmin {
       to = [],
       ...options
     } = wanted;
-    checkCall('call of queues.redrive', options);
-    wholeWithin('limit', limit, 1, Number.MAX_SAFE_INTEGER);
-    flag('dryRun', dryRun);
-    for (const name of list('to', to)) text('a topic', name);
+    checkAdminCallOptions('call of queues.redrive', options);
+    checkedInteger('limit', limit, 1, Number.MAX_SAFE_INTEGER);
+    checkedBoolean('dryRun', dryRun);
+    for (const name of checkedArray('to', to)) checkedString('a topic', name);
     const queue = await this.describe(group, options);
     const topic = given ?? queue.deadLetterTopic;
     if (topic === undefined) {
@@ -364,7 +364,7 @@ export class QueuesAdmin {
     }
     const allowed = [...queue.partitions.map((one) => one.topic), ...to];
     const targets = new RedriveTargets((await this.#enforcesAcls(options)) ? allowed : 'all');
-    return redrive(
+    return redriveDeadLetters(
       { group, topic, targets, limit, dryRun, options },
       { ...this.#deps, call: this.#call },
     );
@@ -403,17 +403,22 @@ function askedJob(job: JobReceipt | JobName): {
 } {
   if (typeof job !== 'object' || job === null) {
     const forms = 'an object with { topic, partition, offset } or { topic, jobId }';
-    throw invalid('the receipt', forms, job);
+    throw invalidArgument('the receipt', forms, job);
   }
-  const topic = text('the topic of the receipt', job.topic);
+  const topic = checkedString('the topic of the receipt', job.topic);
   if (isName(job)) {
-    const jobId = checkedId('jobId', job.jobId);
+    const jobId = checkedRecordId('jobId', job.jobId);
     // An older broker ignores the name. It refuses this offset, where it would act on the job at 0.
     const asked = { topic, partition: 0, offset: -1, jobId };
     return { asked, label: `job ${JSON.stringify(jobId)} of ${topic}` };
   }
-  const partition = wholeWithin('the partition of the receipt', job.partition, 0, 2 ** 31 - 1);
-  const offset = wholeWithin('the offset of the receipt', job.offset, 0, Number.MAX_SAFE_INTEGER);
+  const partition = checkedInteger('the partition of the receipt', job.partition, 0, 2 ** 31 - 1);
+  const offset = checkedInteger(
+    'the offset of the receipt',
+    job.offset,
+    0,
+    Number.MAX_SAFE_INTEGER,
+  );
   const asked = { topic, partition, offset, jobId: undefined };
   return { asked, label: `job ${offset} of ${topic}-${partition}` };
 }

@@ -5,7 +5,7 @@
  */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { RpcError } from '@relevo/base/ports';
-import { copyHeaders } from '@relevo/client-core/work/job-copy';
+import { jobCopyHeaders } from '@relevo/client-core/work/job-copy';
 import type { CopyLink, FailedRecord } from '@relevo/client-core/work/job-copy';
 import { redriveId } from '@relevo/client-core/work/redrive-id';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
@@ -107,7 +107,7 @@ export class RedriveWriter {
     const copies: ProducerRecord<Bytes, Bytes>[] = [];
     for (const job of jobs) {
       const { topic, partition, key = null, value = null } = job;
-      const headers = copyHeaders(job, await this.#batchBytesOf(topic));
+      const headers = jobCopyHeaders(job, await this.#batchBytesOf(topic));
       copies.push({
         topic,
         partition,

@@ -2,12 +2,12 @@
  * Writes dead letters back to the partitions that they came from (a "redrive"). It reads only those
  * that existed when it began, so a job that fails again is not resent in an endless loop.
  */
-import { deadLetterIn } from '@relevo/client-core/work/dead-letter';
+import { parseDeadLetterHeaders } from '@relevo/client-core/work/dead-letter';
 import type { FailedRecord } from '@relevo/client-core/work/job-copy';
 import { RedrivePosition } from '@relevo/client-core/work/redrive-position';
 import type { RedriveTargets } from '@relevo/client-core/work/redrive-targets';
 import type { AdminCallOptions } from '../admin-options.ts';
-import { readRange } from './job-records.ts';
+import { readOffsetRange } from './job-records.ts';
 import type { RawRecord } from './job-records.ts';
 import type { RedrivenJobs } from './queues-admin-types.ts';
 import { RedriveWriter } from './redrive-writer.ts';
@@ -37,7 +37,10 @@ interface Step {
 }
 
 /** Sends dead letters back to their topics, starting at the positions that the last redrive committed. */
-export async function redrive(task: RedriveTask, deps: RedriveDeps): Promise<RedrivenJobs> {
+export async function redriveDeadLetters(
+  task: RedriveTask,
+  deps: RedriveDeps,
+): Promise<RedrivenJobs> {
   const { topic, limit, dryRun, options } = task;
   const reading = { ...options, isolation: 'read_committed' } as const;
   const ends = await deps.listOffsets({ ...reading, topic });
@@ -52,7 +55,7 @@ export async function redrive(task: RedriveTask, deps: RedriveDeps): Promise<Red
       const position = new RedrivePosition(topicId, stored, timeline);
       const { offset } = position;
       if (offset >= until || total.redriven === limit) continue;
-      const letters = readRange(deps, { topic, partition, offset, until }, reading);
+      const letters = readOffsetRange(deps, { topic, partition, offset, until }, reading);
       for await (const step of stepsOf(letters, task, position, limit - total.redriven)) {
         position.settleBefore(step.offset);
         position.settleOffsets(step.later);
@@ -85,7 +88,7 @@ async function* stepsOf(
   for await (const batch of letters) {
     for (const { offset, key, value, headers } of batch) {
       step.offset = firstWithheld ?? offset + 1;
-      const letter = deadLetterIn({
+      const letter = parseDeadLetterHeaders({
         headers: headers.map(([name, bytes]) => ({ key: name, value: bytes ?? undefined })),
       });
       if (letter?.group !== group) {

@@ -1,7 +1,7 @@
 /** Warns when the stored settings of a queue are not what a worker's code implies, or do not fit its topics. */
 import type { Logger } from '@relevo/base/ports';
 import type { HeldJob } from '@relevo/client-core/work/held-job';
-import { ORDER_WARNING } from '@relevo/domain/queue-headers';
+import { KEY_ORDER_WARNING } from '@relevo/domain/queue-headers';
 import type { JoinQueueResponse } from '@relevo/rpc/gen/client/queues';
 import type { WorkerSettings } from './queue-options.ts';
 
@@ -14,7 +14,7 @@ const WORKER_DEFAULTS: Readonly<Record<string, string>> = {
 /** Attempts whose waits add up to less than this do not outlast a short outage. */
 const OUTAGE_MS = 10_000;
 
-export class SettingsWatch {
+export class QueueSettingsWatch {
   readonly #logger: Logger;
   #stored: JoinQueueResponse['settings'] = [];
   #warnings: readonly string[] = [];
@@ -26,19 +26,22 @@ export class SettingsWatch {
   }
 
   /** Takes note of a message on the worker's `Join` stream, and logs the warnings that are new. */
-  heard(worker: WorkerSettings, answer: Pick<JoinQueueResponse, 'settings' | 'warnings'>): void {
+  onJoinResponse(
+    worker: WorkerSettings,
+    answer: Pick<JoinQueueResponse, 'settings' | 'warnings'>,
+  ): void {
     const { group, topics, settings } = worker;
     if (answer.settings.length > 0) this.#stored = answer.settings;
     // Older brokers send no warnings, so the worker's own options are checked here too.
     const isMixed = settings.get('share.ordering') === 'key' && topics.length > 1;
-    const warnings = new Set([...answer.warnings, ...(isMixed ? [ORDER_WARNING] : [])]);
+    const warnings = new Set([...answer.warnings, ...(isMixed ? [KEY_ORDER_WARNING] : [])]);
     for (const text of warnings)
       if (!this.#warnings.includes(text)) this.#logger.warn(text, { group, topics: [...topics] });
     this.#warnings = [...warnings];
   }
 
   /** Takes note of a job that has used up its attempts, and warns once if the queue's back-off lets that happen within seconds. */
-  exhausted(
+  onAttemptsExhausted(
     { group, settings }: WorkerSettings,
     { attempt, record }: HeldJob,
     wallMs: number,
@@ -65,7 +68,7 @@ export class SettingsWatch {
   }
 
   /** Logs how the stored settings differ from the worker's options, unless that is logged already. */
-  compare({ group, settings, optionNames }: WorkerSettings): void {
+  logDifferences({ group, settings, optionNames }: WorkerSettings): void {
     const found = this.#stored.flatMap(({ name, value, defaultValue }) => {
       const implied = settings.get(name) ?? WORKER_DEFAULTS[name] ?? defaultValue;
       const option = optionNames.get(name);

@@ -1,5 +1,5 @@
 import { QueueAdminService } from '@relevo/rpc/gen/client/queue-admin';
-import { poll } from '@relevo/client-connection/waiting';
+import { pollUntilDone } from '@relevo/client-connection/waiting';
 import type { LinkDeps } from '../group/coordinator-link.ts';
 import { TIMEOUT_MS } from './job-records.ts';
 import type { WorkerSettings } from './queue-options.ts';
@@ -14,7 +14,7 @@ export function untilStartOffsets(
   signal: AbortSignal,
 ): Promise<void> {
   const call = { what: `starting queue "${group}"`, timeoutMs: TIMEOUT_MS, signal };
-  return poll(ports, { signal }, async () => {
+  return pollUntilDone(ports, { signal }, async () => {
     const { partitions } = await metadata.anyBroker.call(
       QueueAdminService.describeQueue,
       { group },

@@ -10,7 +10,7 @@ import type { Connections } from '@relevo/client-connection/connections';
 import { abortedError } from '@relevo/client-connection/errors';
 import { deferred, onAbort, sleepUnlessAborted } from '@relevo/client-connection/waiting';
 
-export interface Asking {
+export interface ReceiptQueryDeps {
   readonly ports: ClientPorts;
   readonly connections: Connections;
   /** The time limit for each answer of a broker. */
@@ -19,8 +19,8 @@ export interface Asking {
 }
 
 /** Asks a broker about each receipt token. If a request fails, the remaining tokens are reported as `unavailable`. */
-export async function askReplica(
-  asking: Asking,
+export async function queryReplicaForReceipts(
+  asking: ReceiptQueryDeps,
   { id, address }: { readonly id: number; readonly address: string },
   tokens: readonly string[],
 ): Promise<ReceiptFinding[]> {
@@ -53,7 +53,7 @@ export async function askReplica(
 
 /** Sends one VerifyReceipts request, and retries it while the broker answers THROTTLED. */
 async function call(
-  { ports, connections, timeoutMs, signal }: Asking,
+  { ports, connections, timeoutMs, signal }: ReceiptQueryDeps,
   address: string,
   tokens: readonly string[],
 ): Promise<VerifyReceiptsResponse> {

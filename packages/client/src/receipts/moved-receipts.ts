@@ -7,24 +7,27 @@
  * confirmed only if the whole batch is identical.
  */
 import { checkPosition, firstTimeline } from '@relevo/domain/timeline';
-import type { ReceiptClaim } from '@relevo/record/receipt-token';
+import type { ReceiptTokenContent } from '@relevo/record/receipt-token';
 import type { TopicDescription } from '@relevo/rpc/gen/client/admin';
-import type { Judgement, ReplicaCopy } from './verdict.ts';
+import type { VerdictWithMessage, ReplicaCopy } from './verdict.ts';
 
 /** Adapts a produce receipt from another cluster: uses this cluster's topic id, and ignores the leader epoch. */
-export const localClaim = (claim: ReceiptClaim, { topic }: TopicDescription): ReceiptClaim => ({
+export const toLocalReceipt = (
+  claim: ReceiptTokenContent,
+  { topic }: TopicDescription,
+): ReceiptTokenContent => ({
   ...claim,
   topicId: topic?.topicId ?? '',
   leaderEpoch: -1,
 });
 
 /** Judges a receipt that predates a mirroring, failover or restore. Undefined if it is for an unrelated topic. */
-export function judgeMoved(
-  { topicId: id, partition, offset }: ReceiptClaim,
+export function movedReceiptVerdict(
+  { topicId: id, partition, offset }: ReceiptTokenContent,
   { topic, timeline, isMirrored, config }: TopicDescription,
-  local: Judgement,
+  local: VerdictWithMessage,
   copies: readonly ReplicaCopy[],
-): Judgement | undefined {
+): VerdictWithMessage | undefined {
   const has = (wanted: ReplicaCopy['state']): boolean =>
     copies.some(({ state }) => state === wanted);
   const topicId = topic?.topicId ?? '';

@@ -1,20 +1,20 @@
 /** Finds the replicas of receipts, asks each of them directly, and combines their answers. */
 import { defined } from '@relevo/base/assert';
 import { errorCodeOf } from '@relevo/base/errors';
-import { ABSENT_TOPIC, isTopicName } from '@relevo/base/topic-name';
-import { INVALID_TOKEN, formatToken, parseToken } from '@relevo/record/receipt-token';
-import type { ReceiptClaim } from '@relevo/record/receipt-token';
+import { NONEXISTENT_TOPIC, isTopicName } from '@relevo/base/topic-name';
+import { INVALID_TOKEN, formatReceiptToken, parseReceiptToken } from '@relevo/record/receipt-token';
+import type { ReceiptTokenContent } from '@relevo/record/receipt-token';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import type { ReceiptFinding, TopicDescription } from '@relevo/rpc/gen/client/admin';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import type { ClusterMetadata, PartitionMetadata } from '@relevo/rpc/gen/client/metadata';
 import type { Metadata } from '@relevo/client-connection/metadata';
-import { checkDescribed } from '@relevo/client-connection/metadata';
-import { askReplica } from './ask-replica.ts';
-import type { Asking } from './ask-replica.ts';
-import { copiesOf, judge } from './verdict.ts';
-import type { Judgement, ReceiptCheck } from './verdict.ts';
-import { judgeMoved, localClaim } from './moved-receipts.ts';
+import { checkTopicAuthorized } from '@relevo/client-connection/metadata';
+import { queryReplicaForReceipts } from './ask-replica.ts';
+import type { ReceiptQueryDeps } from './ask-replica.ts';
+import { replicaCopiesOf, receiptVerdict } from './verdict.ts';
+import type { VerdictWithMessage, ReceiptCheck } from './verdict.ts';
+import { movedReceiptVerdict, toLocalReceipt } from './moved-receipts.ts';
 
 /** The most receipts to verify at a time, so that their topics always fit into one metadata request. */
 const RECEIPTS_PER_ROUND = 10_000;
@@ -25,13 +25,13 @@ const NO_TOKEN = 'the receipt has no token: create the producer with `receiptTok
 /** A receipt, or only its token. */
 export type VerifiableReceipt = string | { readonly token?: string };
 
-interface VerifyDeps extends Asking {
+interface VerifyDeps extends ReceiptQueryDeps {
   readonly metadata: Metadata;
 }
 
 interface Inquiry {
   readonly token: string;
-  readonly claim: ReceiptClaim;
+  readonly claim: ReceiptTokenContent;
   readonly findings: Map<number, ReceiptFinding>;
 }
 
@@ -56,7 +56,7 @@ function tokenOf(receipt: VerifiableReceipt | undefined): string {
 async function verifyRound(deps: VerifyDeps, tokens: readonly string[]): Promise<ReceiptCheck[]> {
   const inquiries: Inquiry[] = [];
   for (const token of new Set(tokens)) {
-    const claim = parseToken(token);
+    const claim = parseReceiptToken(token);
     if (claim && isTopicName(claim.topic)) inquiries.push({ token, claim, findings: new Map() });
   }
   inquiries.sort((a, b) => inLogOrder(a.claim, b.claim));
@@ -69,12 +69,12 @@ async function inquire(deps: VerifyDeps, inquiries: readonly Inquiry[]): Promise
   const topics = [...new Set(inquiries.map(({ claim }) => claim.topic))];
   let places = await placesOf(deps, topics);
   if (inquiries.some(({ claim }) => !places.isLocal(claim))) {
-    places = await placesOf(deps, [...topics, ABSENT_TOPIC]);
+    places = await placesOf(deps, [...topics, NONEXISTENT_TOPIC]);
   }
   const moved = await movedClaims(deps, places, inquiries);
-  const asked = (claim: ReceiptClaim): ReceiptClaim => {
+  const asked = (claim: ReceiptTokenContent): ReceiptTokenContent => {
     const description = moved.get(claim);
-    return description ? localClaim(claim, description) : claim;
+    return description ? toLocalReceipt(claim, description) : claim;
   };
   const byBroker = new Map<number, Inquiry[]>();
   for (const inquiry of inquiries) {
@@ -87,23 +87,27 @@ async function inquire(deps: VerifyDeps, inquiries: readonly Inquiry[]): Promise
   await Promise.all(
     [...byBroker].map(async ([id, own]) => {
       const tokens = own.map(({ token, claim }) =>
-        moved.has(claim) ? formatToken(asked(claim)) : token,
+        moved.has(claim) ? formatReceiptToken(asked(claim)) : token,
       );
-      const found = await askReplica(deps, { id, address: places.addressOf(id) }, tokens);
+      const found = await queryReplicaForReceipts(
+        deps,
+        { id, address: places.addressOf(id) },
+        tokens,
+      );
       own.forEach(({ findings }, index) => findings.set(id, defined(found[index], 'a finding')));
     }),
   );
   return inquiries.map(({ token, claim, findings }) => {
     const { topic, partition, offset } = claim;
     const [place, description] = [places.of(asked(claim)), moved.get(claim)];
-    const replicas = copiesOf(findings);
-    const local = place && judge(findings, place.leader);
+    const replicas = replicaCopiesOf(findings);
+    const local = place && receiptVerdict(findings, place.leader);
     const judgement =
-      local && description ? judgeMoved(claim, description, local, replicas) : local;
+      local && description ? movedReceiptVerdict(claim, description, local, replicas) : local;
     return {
       token,
       record: { topic, partition, offset },
-      ...(judgement ?? places.whyAbsent(claim)),
+      ...(judgement ?? places.explainAbsence(claim)),
       replicas: judgement ? replicas : [],
     };
   });
@@ -112,9 +116,9 @@ async function inquire(deps: VerifyDeps, inquiries: readonly Inquiry[]): Promise
 /** Finds the receipts whose topic may have been mirrored, failed over or restored, and describes those topics. */
 async function movedClaims(
   deps: VerifyDeps,
-  places: Places,
+  places: ReceiptLocator,
   inquiries: readonly Inquiry[],
-): Promise<ReadonlyMap<ReceiptClaim, TopicDescription | undefined>> {
+): Promise<ReadonlyMap<ReceiptTokenContent, TopicDescription | undefined>> {
   const claims = inquiries.map(({ claim }) => claim).filter((claim) => places.mayHaveMoved(claim));
   if (claims.length === 0) return new Map();
   const request = { topics: [...new Set(claims.map(({ topic }) => topic))] };
@@ -131,12 +135,17 @@ async function movedClaims(
 const holdersOf = (place: PartitionMetadata | undefined): readonly number[] =>
   place?.replicas.filter((id) => !place.adding.includes(id) || place.isr.includes(id)) ?? [];
 
-async function placesOf(deps: VerifyDeps, topics: readonly string[]): Promise<Places> {
+async function placesOf(deps: VerifyDeps, topics: readonly string[]): Promise<ReceiptLocator> {
   const { anyBroker } = deps.metadata;
-  return new Places(await anyBroker.call(MetadataService.getMetadata, { topics }, lookup(deps)));
+  return new ReceiptLocator(
+    await anyBroker.call(MetadataService.getMetadata, { topics }, lookup(deps)),
+  );
 }
 
-const lookup = ({ timeoutMs, signal }: Asking): Parameters<Metadata['anyBroker']['call']>[2] => ({
+const lookup = ({
+  timeoutMs,
+  signal,
+}: ReceiptQueryDeps): Parameters<Metadata['anyBroker']['call']>[2] => ({
   what: 'finding the replicas of receipts',
   timeoutMs,
   attemptMs: ATTEMPT_MS,
@@ -144,7 +153,7 @@ const lookup = ({ timeoutMs, signal }: Asking): Parameters<Metadata['anyBroker']
 });
 
 /** Looks up, in a metadata response, the partition that a produce receipt refers to and its brokers. */
-class Places {
+class ReceiptLocator {
   readonly #metadata: ClusterMetadata;
   readonly #partitions = new Map<string, PartitionMetadata>();
   readonly #topicIds = new Map<string, string>();
@@ -153,7 +162,7 @@ class Places {
   constructor(metadata: ClusterMetadata) {
     this.#metadata = metadata;
     const { topics } = metadata;
-    topics.forEach(checkDescribed);
+    topics.forEach(checkTopicAuthorized);
     this.#isCurrent = topics.some(
       ({ error }) => errorCodeOf(error) === 'UNKNOWN_TOPIC_OR_PARTITION',
     );
@@ -164,16 +173,16 @@ class Places {
     }
   }
 
-  of({ topic, topicId, partition }: ReceiptClaim): PartitionMetadata | undefined {
+  of({ topic, topicId, partition }: ReceiptTokenContent): PartitionMetadata | undefined {
     return this.#partitions.get(`${topic}:${topicId}:${partition}`);
   }
 
   /** Whether this cluster can have issued the receipt: it has the partition, at the receipt's leader epoch or later. */
-  isLocal(claim: ReceiptClaim): boolean {
+  isLocal(claim: ReceiptTokenContent): boolean {
     return claim.leaderEpoch <= (this.of(claim)?.leaderEpoch ?? -Infinity);
   }
 
-  mayHaveMoved(claim: ReceiptClaim): boolean {
+  mayHaveMoved(claim: ReceiptTokenContent): boolean {
     return this.#isCurrent && this.#topicIds.has(claim.topic) && !this.isLocal(claim);
   }
 
@@ -182,7 +191,7 @@ class Places {
     return this.#metadata.brokers.find(({ id }) => id === broker)?.address ?? '';
   }
 
-  whyAbsent({ topic, topicId, partition }: ReceiptClaim): Judgement {
+  explainAbsence({ topic, topicId, partition }: ReceiptTokenContent): VerdictWithMessage {
     if (!this.#isCurrent) {
       const message =
         'the broker does not know the partition, and cannot reach the controller: try again later';
@@ -198,7 +207,7 @@ class Places {
   }
 }
 
-function inLogOrder(a: ReceiptClaim, b: ReceiptClaim): number {
+function inLogOrder(a: ReceiptTokenContent, b: ReceiptTokenContent): number {
   if (a.topicId !== b.topicId) return a.topicId < b.topicId ? -1 : 1;
   return a.partition - b.partition || a.offset - b.offset;
 }

@@ -8,10 +8,10 @@ import type { Finding, Payload, SchemaSource } from '@relevo/schema/schema';
 import type { SchemaDefinition, TypedSchema } from '@relevo/schema/typed-schema';
 import { RelevoError } from '@relevo/client-connection/errors';
 import { SchemaPending } from './registry.ts';
-import type { Registry } from './registry.ts';
+import type { SchemaRegistryClient } from './registry.ts';
 import { TOMBSTONE_HINT } from './topic.ts';
 import type { Fields, Topic, TopicPart } from './topic.ts';
-import { warnerOf } from './warnings.ts';
+import { schemaWarnerOf } from './warnings.ts';
 
 /** Takes a raw record, and returns the function that decodes it. */
 export type DecoderOf<Decoded = Fields> = (
@@ -29,14 +29,14 @@ const readers = new WeakMap<AnySchema, WeakMap<Writer, Reader>>();
 export function recordDecoder(
   topic: Topic,
   record: Fields<Buffer | null>,
-  registry: Registry,
+  registry: SchemaRegistryClient,
 ): (() => Fields) & { readonly topic: Topic } {
   const key = partDecoder(topic.key, record, registry, topic.name);
   const value = partDecoder(topic.value, record, registry, topic.name);
   const decode = (): Fields => ({
     key: key(),
     value: value(),
-    headers: withoutIds(topic, record.headers),
+    headers: withoutSchemaIdHeaders(topic, record.headers),
   });
   decode.topic = topic;
   return decode;
@@ -46,7 +46,7 @@ export function recordDecoder(
 export function partDecoder(
   { name, subject, schema, serializer, isNullable }: TopicPart,
   record: Fields<Buffer | null>,
-  registry: Registry | undefined,
+  registry: SchemaRegistryClient | undefined,
   topic: string,
 ): () => unknown {
   const bytes = record[name];
@@ -60,10 +60,11 @@ export function partDecoder(
   const id = schemaIdOf(bytes, header);
   if (id === undefined) {
     if (type !== 'JSON') return failing(`the ${name} has no schema id`);
-    const warn = (finding: Finding): void => warnerOf(topic, name)(finding);
+    const warn = (finding: Finding): void => schemaWarnerOf(topic, name)(finding);
     return () => readerOf(schema, PLAIN_JSON, warn)({ bytes, message: [] });
   }
-  const writer = registry === undefined ? schema.definition : registry.writer(id, topic, subject);
+  const writer =
+    registry === undefined ? schema.definition : registry.writerSchema(id, topic, subject);
   if (writer === undefined) return failing(`the ${name} names schema ${id}, which does not exist`);
   if ('type' in writer && writer.type !== type)
     return failing(`the ${name} is ${writer.type} (schema ${id}), not ${type}`);
@@ -71,7 +72,10 @@ export function partDecoder(
 }
 
 /** Removes the schema id headers. They describe the encoded bytes, so they would be wrong if forwarded later. */
-export function withoutIds({ key, value }: Topic, headers: Fields['headers']): Fields['headers'] {
+export function withoutSchemaIdHeaders(
+  { key, value }: Topic,
+  headers: Fields['headers'],
+): Fields['headers'] {
   if (headers.length === 0) return headers;
   return headers.filter(
     ([name]) =>

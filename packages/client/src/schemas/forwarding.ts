@@ -2,14 +2,18 @@
 import { Buffer } from 'node:buffer';
 import { SCHEMA_ID_HEADERS, payloadOf, schemaIdOf } from '@relevo/schema/framing';
 import type { RecordPart } from '@relevo/schema/framing';
-import { hasAmbiguousReadings, noteReading, readingOf } from '@relevo/schema/json/readings';
-import type { Reading } from '@relevo/schema/json/readings';
+import {
+  hasAmbiguousTransforms,
+  noteParseOrigin,
+  parseOriginOf,
+} from '@relevo/schema/json/readings';
+import type { ParseOrigin } from '@relevo/schema/json/readings';
 import type { Payload } from '@relevo/schema/schema';
 import type { Fields, Topic, TopicPart } from './topic.ts';
-import { warnerOf } from './warnings.ts';
+import { schemaWarnerOf } from './warnings.ts';
 
 /** A consumed key and value, each before and after its schema's transforms (such as zod's `.transform()`) ran. */
-export type Readings = { readonly [Part in RecordPart]?: Reading | undefined } & {
+export type Readings = { readonly [Part in RecordPart]?: ParseOrigin | undefined } & {
   /** True if the application's code has returned the value to produce; false if the consumed value is just copied. */
   readonly isRemade?: boolean;
   /** Whether user code sets the output field at `path` to the same value whatever the input record is. */
@@ -17,7 +21,7 @@ export type Readings = { readonly [Part in RecordPart]?: Reading | undefined } &
 };
 
 /** Finds out how schema transforms have changed a record's key and value. Returns undefined if they have not. */
-export function readingsOf(
+export function appliedTransformsOf(
   topic: Topic,
   record: Fields<Uint8Array | null>,
   decoded: Omit<Fields, 'headers'>,
@@ -31,20 +35,20 @@ function partReading(
   { name, schema }: TopicPart,
   { [name]: bytes, headers }: Fields<Uint8Array | null>,
   output: unknown,
-): Reading | undefined {
+): ParseOrigin | undefined {
   if (schema?.inputOf === undefined || bytes === null) return undefined;
-  if (typeof output === 'object') return readingOf(output);
+  if (typeof output === 'object') return parseOriginOf(output);
   const header = headers.findLast(([each]) => each === SCHEMA_ID_HEADERS[name])?.[1] ?? undefined;
   const isPlain = schemaIdOf(bytes, header) === undefined;
   const json = isPlain ? bytes : payloadOf('JSON', bytes, header).bytes;
-  return noteReading(output, JSON.parse(Buffer.from(json).toString()));
+  return noteParseOrigin(output, JSON.parse(Buffer.from(json).toString()));
 }
 
 /**
  * Returns the key or value to encode. If it was consumed through a schema transform (cents to
  * euros, say), this reverses the transform. Throws a `PayloadError`.
  */
-export function inputFor(
+export function valueToEncode(
   part: TopicPart,
   data: unknown,
   { name: topic, takes }: Topic,
@@ -70,7 +74,7 @@ export function inputFor(
   if (isInDoubt) {
     takesBareCopies.add(part);
     if (reading.keepsType && input !== data)
-      warnerOf(topic, name)({ path: '', message: BARE_COPY });
+      schemaWarnerOf(topic, name)({ path: '', message: BARE_COPY });
   }
   return input;
 }
@@ -88,19 +92,19 @@ const takesBareCopies = new WeakSet<TopicPart>();
 const warned = new WeakSet<TopicPart>();
 
 /** Warns if a schema transform (cents to euros, say) may be applied twice, because a consumed value is produced. */
-export function warnOfConversion(
+export function warnOfDoubleTransform(
   { name, takes }: Topic,
   part: TopicPart,
   data: unknown,
   payload: Payload,
 ): void {
   const isDecided = part.name === 'key' ? takes === 'input' : takes !== undefined;
-  if (isDecided || !hasAmbiguousReadings() || warned.has(part)) return;
+  if (isDecided || !hasAmbiguousTransforms() || warned.has(part)) return;
   const conversion = part.schema?.conversionOf?.(data, payload);
   if (conversion === undefined) return;
   warned.add(part);
   const remedy =
     part.name === 'key' ? 'undo the transform first' : "define the topic with { takes: 'output' }";
   const message = `its transform will convert it; if it comes from a value that was read, that is the second time, so ${remedy}; otherwise set { takes: 'input' }`;
-  warnerOf(name, part.name)({ path: conversion.path, message });
+  schemaWarnerOf(name, part.name)({ path: conversion.path, message });
 }

@@ -11,7 +11,7 @@ import {
 } from '@relevo/schema/key-form';
 import type { Payload, SchemaSource } from '@relevo/schema/schema';
 import type { TypedSchema } from '@relevo/schema/typed-schema';
-import { unlessMissing } from './schemas-admin.ts';
+import { undefinedIfNotFound } from './schemas-admin.ts';
 import type { SchemaQuery, SchemasAdmin } from './schemas-admin.ts';
 import type { Topic } from './topic.ts';
 
@@ -27,7 +27,7 @@ const SCALARS: readonly unknown[] = ['string', 'number', 'integer', 'boolean'];
 const known = new WeakMap<object, boolean>();
 
 /** Whether equal keys of this schema can encode differently, because of the order of properties or map entries. */
-export function hasKeyForms(
+export function hasAmbiguousKeyEncoding(
   schema: Pick<AnySchema, 'schemaType' | 'definition' | 'hasMaps'>,
 ): boolean {
   if (schema.schemaType !== 'JSON') return schema.hasMaps === true;
@@ -40,14 +40,14 @@ export function hasKeyForms(
  * Returns the registry metadata for a topic's first key schema. It enables canonical encoding
  * (equal keys get equal bytes), unless that could move existing keys to other partitions.
  */
-export async function firstKeyMetadata(
+export async function firstKeySchemaMetadata(
   schemas: Pick<SchemasAdmin, 'get'>,
   query: SchemaQuery & { readonly subject: string },
   { keyForm, schemaIdIn }: { readonly keyForm?: unknown; readonly schemaIdIn?: unknown },
   isEmpty: () => boolean | Promise<boolean>,
 ): Promise<string> {
   if (keyForm !== undefined) return keyForm === 'canonical' ? CANONICAL_KEYS : '';
-  const deleted = await unlessMissing(schemas.get({ ...query, deleted: true }));
+  const deleted = await undefinedIfNotFound(schemas.get({ ...query, deleted: true }));
   if (deleted !== undefined) return deleted.metadata;
   // With the schema id in a header, keys keep the bytes that they had before the topic got a
   // schema. Reordering their properties would change their partitions, so do it only for an empty
@@ -56,12 +56,12 @@ export async function firstKeyMetadata(
 }
 
 export function canonicalKeyOf(schema: AnySchema, key: never): Payload | undefined {
-  if (!hasKeyForms(schema)) return undefined;
+  if (!hasAmbiguousKeyEncoding(schema)) return undefined;
   return schema.encode(schema.hasMaps ? withSortedMaps(key) : key);
 }
 
 /** Returns a function that puts a key's properties in canonical order, if the registered key schema asks for that. */
-export function keyFormOf(
+export function keyCanonicalizerOf(
   { schemaIdIn, keyForm }: Topic,
   registered: SchemaSource & { readonly type: string; readonly metadata: string },
   warn?: () => void,
@@ -84,12 +84,12 @@ export function keyFormOf(
 }
 
 /** Encodes the key as a new topic would, with properties in a fixed order. For tests without a schema registry. */
-export function withNewTopicKey<Encoded extends Keyed & { readonly definition: Topic }>(
+export function withCanonicalKey<Encoded extends Keyed & { readonly definition: Topic }>(
   record: Encoded,
 ): Encoded {
   const { definition: topic, canonicalKey } = record;
   if (!topic.key.schema || !canonicalKey || topic.keyForm === 'as-sent') return record;
   const { schemaType: type, definition } = topic.key.schema;
-  keyFormOf(topic, { ...sourceOf(definition), type, metadata: CANONICAL_KEYS })(record);
+  keyCanonicalizerOf(topic, { ...sourceOf(definition), type, metadata: CANONICAL_KEYS })(record);
   return record;
 }

@@ -1,8 +1,8 @@
 /** What one client knows of the registry: the ids of its own schemas, and the schemas that records were written with. */
 import { assert } from '@relevo/base/assert';
-import { contextOf, qualified } from '@relevo/domain/schema-contexts';
+import { contextOf, qualifiedSubject } from '@relevo/domain/schema-contexts';
 import type { FieldInput } from '@relevo/record/batch-builder';
-import { SCHEMA_ID_HEADERS, frameHead } from '@relevo/schema/framing';
+import { SCHEMA_ID_HEADERS, encodeFrameHeader } from '@relevo/schema/framing';
 import type { SchemaId } from '@relevo/schema/framing';
 import type { SchemaType } from '@relevo/schema/schema';
 import type { SchemaDefinition } from '@relevo/schema/typed-schema';
@@ -11,13 +11,13 @@ import { RelevoError } from '@relevo/client-connection/errors';
 import type { Metadata } from '@relevo/client-connection/metadata';
 import { AdminCalls } from '../admin-calls.ts';
 import type { AdminCallOptions } from '../admin-options.ts';
-import { firstKeyMetadata, hasKeyForms, keyFormOf } from './keys.ts';
+import { firstKeySchemaMetadata, hasAmbiguousKeyEncoding, keyCanonicalizerOf } from './keys.ts';
 import type { Keyed } from './keys.ts';
-import { SchemasAdmin, unlessMissing } from './schemas-admin.ts';
+import { SchemasAdmin, undefinedIfNotFound } from './schemas-admin.ts';
 import type { RegisteredSchema, SchemaQuery, SubjectVersion } from './schemas-admin.ts';
 import type { Fields, Topic, TopicPart } from './topic.ts';
 
-export interface RegistryDeps {
+export interface SchemaRegistryClientDeps {
   readonly ports: ClientPorts;
   readonly metadata: Metadata;
 }
@@ -46,29 +46,30 @@ export class SchemaPending extends Error {
 export const isSchemaPending = (error: unknown): error is SchemaPending =>
   error instanceof Error && error.name === 'SchemaPending';
 
-const registries = new WeakMap<Metadata, Registry>();
+const registries = new WeakMap<Metadata, SchemaRegistryClient>();
 
-export function registryOf(deps: RegistryDeps): Registry {
+export function schemaRegistryOf(deps: SchemaRegistryClientDeps): SchemaRegistryClient {
   const registry =
-    registries.get(deps.metadata) ?? new Registry({ ports: deps.ports, metadata: deps.metadata });
+    registries.get(deps.metadata) ??
+    new SchemaRegistryClient({ ports: deps.ports, metadata: deps.metadata });
   registries.set(deps.metadata, registry);
   return registry;
 }
 
-export class Registry {
-  readonly #deps: RegistryDeps;
+export class SchemaRegistryClient {
+  readonly #deps: SchemaRegistryClientDeps;
   readonly #admin: SchemasAdmin;
   readonly #loading = new Map<string, SchemaPending>();
-  #cache = new Cache('');
+  #cache = new SchemaCache('');
 
-  constructor(deps: RegistryDeps) {
+  constructor(deps: SchemaRegistryClientDeps) {
     this.#deps = deps;
     this.#admin = new SchemasAdmin(new AdminCalls(deps));
   }
 
   /** Fills the schema ids into an encoded record. Returns false if they are not known yet; call `register` then. */
   writeIds(record: Fields<FieldInput> & Keyed, topic: Topic): boolean {
-    if (record.canonicalKey !== undefined) this.#current().keyForms.get(topic)?.(record);
+    if (record.canonicalKey !== undefined) this.#currentCache().keyForms.get(topic)?.(record);
     return this.#writeId(record, topic, topic.key) && this.#writeId(record, topic, topic.value);
   }
 
@@ -79,26 +80,26 @@ export class Registry {
     { isEmpty = false }: { readonly isEmpty?: boolean } = {},
   ): Promise<void> {
     const call = { ...options, topic: topic.name };
-    const { ids, keyForms } = this.#current();
+    const { ids, keyForms } = this.#currentCache();
     for (const part of [topic.key, topic.value]) {
       const { schema, subject } = part;
       if (schema === undefined) continue;
       const isFixed =
         topic.register &&
         part === topic.key &&
-        (await unlessMissing(this.#admin.get({ subject, ...call }))) !== undefined;
+        (await undefinedIfNotFound(this.#admin.get({ subject, ...call }))) !== undefined;
       const method = topic.register && !isFixed ? 'register' : 'lookUp';
-      const hasForms = part === topic.key && hasKeyForms(schema);
+      const hasForms = part === topic.key && hasAmbiguousKeyEncoding(schema);
       const metadata =
         hasForms && method === 'register'
-          ? await firstKeyMetadata(this.#admin, { subject, ...call }, topic, () => isEmpty)
+          ? await firstKeySchemaMetadata(this.#admin, { subject, ...call }, topic, () => isEmpty)
           : '';
       const finding = this.#finder(method, schema.schemaType, call)(
         subject,
         schema.definition,
         metadata,
       );
-      const found = await (isFixed ? unlessMissing(finding) : finding);
+      const found = await (isFixed ? undefinedIfNotFound(finding) : finding);
       if (found === undefined) {
         const message = `subject "${subject}" has another schema; a new version changes the bytes of the keys, and so their partitions and what compaction keeps; if you want that, add it with "relevo schema register"`;
         throw new RelevoError('INCOMPATIBLE_SCHEMA', message);
@@ -110,18 +111,22 @@ export class Registry {
           ...call,
         });
         const warn = (): void => this.#deps.ports.logger.warn(AS_SENT, { topic: topic.name });
-        keyForms.set(topic, keyFormOf(topic, registered, warn));
+        keyForms.set(topic, keyCanonicalizerOf(topic, registered, warn));
       }
-      ids.set(part, frameHead(topic.schemaIdIn === 'header' ? found.guid : found.id, []));
+      ids.set(part, encodeFrameHeader(topic.schemaIdIn === 'header' ? found.guid : found.id, []));
     }
   }
 
   /** Returns the schema with this id, or undefined if there is none. Throws `SchemaPending` while it is loading. */
-  writer(id: SchemaId, topic: string, preferredSubject: string): RegisteredSchema | undefined {
+  writerSchema(
+    id: SchemaId,
+    topic: string,
+    preferredSubject: string,
+  ): RegisteredSchema | undefined {
     if (typeof id === 'number' && id <= 0) return undefined;
     // Ids are unique only within a registry context (a namespace), which topic and subject select.
     const key = `${id} ${topic} ${preferredSubject}`;
-    const known = this.#current().writers.get(key);
+    const known = this.#currentCache().writers.get(key);
     if (typeof known === 'object') return known;
     if (known !== undefined && this.#deps.ports.clock.monotonicMs() < known) return undefined;
     const query = { ...(typeof id === 'number' ? { id } : { guid: id }), topic, preferredSubject };
@@ -131,22 +136,22 @@ export class Registry {
   }
 
   /** Logs a retriable error, and throws any other. */
-  tolerate(error: unknown): void {
+  logIfRetriable(error: unknown): void {
     if (!(error instanceof RelevoError && error.retriable)) throw error;
     this.#deps.ports.logger.warn('waiting for the schema registry', { why: error.message });
   }
 
   async #load(key: string, query: SchemaQuery): Promise<void> {
-    const { writers } = this.#current();
+    const { writers } = this.#currentCache();
     try {
-      const schema = await unlessMissing(
+      const schema = await undefinedIfNotFound(
         this.#admin.get({ ...query, serialized: true, ...ATTEMPT }),
       );
       const [oldest = key] = writers.keys();
       if (writers.size >= WRITERS_MAX) writers.delete(oldest);
       writers.set(key, schema ?? this.#deps.ports.clock.monotonicMs() + UNKNOWN_ID_MS);
     } catch (error) {
-      this.tolerate(error);
+      this.logIfRetriable(error);
     } finally {
       this.#loading.delete(key);
     }
@@ -166,7 +171,7 @@ export class Registry {
     ): Promise<SubjectVersion> => {
       const references = [];
       for (const { definition, ...reference } of needed) {
-        const target = qualified(contextOf(subject), reference.subject);
+        const target = qualifiedSubject(contextOf(subject), reference.subject);
         const key = `${target}\n${definition.text}`;
         const found = versions.get(key) ?? (await find(target, definition));
         versions.set(key, found);
@@ -179,7 +184,7 @@ export class Registry {
 
   #writeId(record: Fields<FieldInput>, { schemaIdIn }: Topic, part: TopicPart): boolean {
     if (part.schema === undefined || record[part.name] === null) return true;
-    const id = this.#current().ids.get(part);
+    const id = this.#currentCache().ids.get(part);
     if (id === undefined) return false;
     const room =
       schemaIdIn === 'payload'
@@ -191,14 +196,14 @@ export class Registry {
   }
 
   /** Returns the schema cache. It is emptied if the cluster was replaced, as schema ids differ between clusters. */
-  #current(): Cache {
+  #currentCache(): SchemaCache {
     const { clusterId } = this.#deps.metadata.view;
-    if (this.#cache.clusterId !== clusterId) this.#cache = new Cache(clusterId);
+    if (this.#cache.clusterId !== clusterId) this.#cache = new SchemaCache(clusterId);
     return this.#cache;
   }
 }
 
-class Cache {
+class SchemaCache {
   readonly clusterId: string;
   readonly ids = new WeakMap<TopicPart, Uint8Array>();
   readonly keyForms = new WeakMap<Topic, (record: Keyed) => void>();

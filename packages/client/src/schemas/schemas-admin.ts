@@ -1,14 +1,21 @@
 /** `admin.schemas`: the schema registry. */
-import { qualified } from '@relevo/domain/schema-contexts';
+import { qualifiedSubject } from '@relevo/domain/schema-contexts';
 import * as wire from '@relevo/rpc/gen/client/schemas';
 import { isDerived, versionOfDefinition } from '@relevo/schema/json/derived/versions';
 import { SCHEMA_TYPES } from '@relevo/schema/schema';
 import type { SchemaType } from '@relevo/schema/schema';
 import { RelevoError } from '@relevo/client-connection/errors';
-import { flag, invalid, list, oneOf, text, wholeWithin } from '@relevo/client-connection/options';
+import {
+  checkedBoolean,
+  invalidArgument,
+  checkedArray,
+  checkedChoice,
+  checkedString,
+  checkedInteger,
+} from '@relevo/client-connection/options';
 import { explainOldBroker } from '../admin-calls.ts';
 import type { AdminCalls } from '../admin-calls.ts';
-import { checkCall, checkTopic } from '../admin-options.ts';
+import { checkAdminCallOptions, checkTopicName } from '../admin-options.ts';
 import type { AdminCallOptions } from '../admin-options.ts';
 import type { Call } from '../groups-admin.ts';
 
@@ -70,7 +77,7 @@ export class SchemasAdmin {
     const { subject, guid, id } = request;
     const what = `reading ${subject === '' ? `schema ${guid || id}` : `subject "${subject}"`}`;
     const schema = await this.#read(methods.getSchema, request, what, query);
-    return { ...schema, type: oneOf('type', schema.type as SchemaType, SCHEMA_TYPES) };
+    return { ...schema, type: checkedChoice('type', schema.type as SchemaType, SCHEMA_TYPES) };
   }
 
   /**
@@ -86,7 +93,7 @@ export class SchemasAdmin {
     const add = (): Promise<SubjectVersion> =>
       this.#calls.anywhere(methods.registerSchema, request, what, schema).catch(explain);
     if (!isDefinition(request)) return add();
-    const known = await unlessMissing(this.#find(request, schema));
+    const known = await undefinedIfNotFound(this.#find(request, schema));
     if (known === undefined) return add();
     if (!known.isRenewable) return known.version;
     return add().catch((error: unknown) => {
@@ -114,7 +121,7 @@ export class SchemasAdmin {
   /** Deletes `version`, or all versions. Returns their numbers, or `[]` if a retry found them already deleted. */
   async delete(deletion: SchemaDeletion): Promise<readonly number[]> {
     const request = checked('delete', deletion, wire.deleteVersionsRequest);
-    const what = `deleting from subject "${text('subject', request.subject)}"`;
+    const what = `deleting from subject "${checkedString('subject', request.subject)}"`;
     if (request.version === LATEST) {
       // Resolve "latest" first, or a retry after a lost answer would delete a second version.
       const { permanent = false, ...query } = deletion;
@@ -136,7 +143,7 @@ export class SchemasAdmin {
   /** Prefixes a subject with the registry context of `topic`, as in `:.prod:orders-value`. The topic need not exist. */
   async qualify(subject: string, topic: string, options: AdminCallOptions = {}): Promise<string> {
     const query = { ...options, topic };
-    return qualified((await this.settings(subject, query)).context, subject);
+    return qualifiedSubject((await this.settings(subject, query)).context, subject);
   }
 
   async alter(change: SubjectChange): Promise<SubjectSettings> {
@@ -147,8 +154,8 @@ export class SchemasAdmin {
 
   /** Lists the producers that have sent records that failed the topic's schema validation. */
   async violations(topic: string, options: AdminCallOptions = {}): Promise<SchemaViolations> {
-    checkTopic(topic);
-    checkCall('call of schemas.violations', options);
+    checkTopicName(topic);
+    checkAdminCallOptions('call of schemas.violations', options);
     const what = `listing the schema violations of topic "${topic}"`;
     return this.#read(methods.listViolations, { topic }, what, options);
   }
@@ -163,15 +170,15 @@ export class SchemasAdmin {
   ): Promise<{ version: SubjectVersion; isRenewable: boolean }> {
     const what = `looking up a schema in subject "${request.subject}"`;
     const exact = this.#read(methods.lookUpSchema, request, what, call);
-    if (isDefinition(request) && (await unlessMissing(exact)) === undefined) {
+    if (isDefinition(request) && (await undefinedIfNotFound(exact)) === undefined) {
       const { context } = await this.#read(methods.getSubjectSettings, request, what, call);
-      const subject = qualified(context, request.subject);
+      const subject = qualifiedSubject(context, request.subject);
       const query = wire.listSubjectsRequest({ prefix: subject });
       const { subjects } = await this.#read(methods.listSubjects, query, what, call);
       const all = [];
       for (const version of subjects.find((each) => each.subject === subject)?.versions ?? []) {
         const one = wire.getSchemaRequest({ subject, version: version.version });
-        const stored = await unlessMissing(this.#read(methods.getSchema, one, what, call));
+        const stored = await undefinedIfNotFound(this.#read(methods.getSchema, one, what, call));
         if (stored?.type === 'JSON') all.unshift({ version, text: stored.text });
       }
       const found = versionOfDefinition(request.text, all);
@@ -183,7 +190,7 @@ export class SchemasAdmin {
   readonly #read: Call = (...args) => this.#calls.read(...args).catch(explain);
 }
 
-export const unlessMissing = <Found>(call: Promise<Found>): Promise<Found | undefined> =>
+export const undefinedIfNotFound = <Found>(call: Promise<Found>): Promise<Found | undefined> =>
   call.catch((error: unknown) => {
     if (error instanceof RelevoError && error.code === 'RESOURCE_NOT_FOUND') return undefined;
     throw error;
@@ -205,22 +212,22 @@ function checked<Request extends object>(
 ): Request {
   const defaults = Object.entries(make());
   const names = Object.fromEntries(defaults.map(([name]) => [name, true as const]));
-  checkCall(`call of schemas.${method}`, given, names);
+  checkAdminCallOptions(`call of schemas.${method}`, given, names);
   for (const [name, empty] of defaults) {
     const value = Reflect.get(given as object, name);
     if (value === undefined) continue;
-    if (typeof empty === 'number') wholeWithin(name, value, LATEST, INT32_MAX);
-    else if (typeof empty === 'boolean') flag(name, value);
-    else if (Array.isArray(empty)) list(name, value);
-    else if (typeof value !== 'string') throw invalid(name, 'a string', value);
+    if (typeof empty === 'number') checkedInteger(name, value, LATEST, INT32_MAX);
+    else if (typeof empty === 'boolean') checkedBoolean(name, value);
+    else if (Array.isArray(empty)) checkedArray(name, value);
+    else if (typeof value !== 'string') throw invalidArgument(name, 'a string', value);
   }
   return make(given);
 }
 
 function checkedSchema(method: string, schema: NewSchema): wire.NewSchema {
   const request = checked(method, schema, wire.newSchema);
-  text('subject', schema.subject);
-  oneOf('type', schema.type, SCHEMA_TYPES);
+  checkedString('subject', schema.subject);
+  checkedChoice('type', schema.type, SCHEMA_TYPES);
   const references = request.references.map((each) => checked(method, each, wire.schemaReference));
   return { ...request, references };
 }

@@ -4,12 +4,18 @@ import type { RecordPart } from '@relevo/schema/framing';
 import { standardSchema } from '@relevo/schema/json/standard';
 import type { TypedSchema } from '@relevo/schema/typed-schema';
 import { RelevoError } from '@relevo/client-connection/errors';
-import { checkNames, flag, invalid, oneOf, text } from '@relevo/client-connection/options';
-import type { NamesOf } from '@relevo/client-connection/options';
+import {
+  checkOptionNames,
+  checkedBoolean,
+  invalidArgument,
+  checkedChoice,
+  checkedString,
+} from '@relevo/client-connection/options';
+import type { OptionNames } from '@relevo/client-connection/options';
 import type { ProducerRecord } from '../producer/producer-options.ts';
 import { string } from '../serializers.ts';
 import type { Serializer } from '../serializers.ts';
-import { warnerOf } from './warnings.ts';
+import { schemaWarnerOf } from './warnings.ts';
 
 /**
  * The format of keys or values: a Standard Schema that can export JSON Schema (such as zod's), the
@@ -140,7 +146,7 @@ export interface Fields<Data = unknown> {
 export const TOMBSTONE_HINT = '; to allow null, define the topic with { tombstones: true }';
 /** Marks the results of `defineTopic`. `instanceof` would fail if the client comes from another bundle. */
 const TOPIC = Symbol.for('relevo.topic');
-const NAMES: NamesOf<TopicOptions> = {
+const NAMES: OptionNames<TopicOptions> = {
   value: true,
   key: true,
   tombstones: true,
@@ -173,8 +179,8 @@ export function defineTopic<
   Name
 >;
 export function defineTopic(name: string, options: TopicOptions): Topic {
-  text('the name of a topic', name);
-  checkNames('topic definition', options, NAMES);
+  checkedString('the name of a topic', name);
+  checkOptionNames('topic definition', options, NAMES);
   const {
     key = string,
     value,
@@ -188,18 +194,20 @@ export function defineTopic(name: string, options: TopicOptions): Topic {
   return Object.freeze({
     [TOPIC]: true,
     name,
-    key: partOf(name, 'key', key, text('keySubject', keySubject), false),
+    key: partOf(name, 'key', key, checkedString('keySubject', keySubject), false),
     value: partOf(
       name,
       'value',
       value,
-      text('valueSubject', valueSubject),
-      flag('tombstones', tombstones),
+      checkedString('valueSubject', valueSubject),
+      checkedBoolean('tombstones', tombstones),
     ),
-    register: flag('register', register),
-    schemaIdIn: oneOf('schemaIdIn', schemaIdIn, ['payload', 'header']),
-    ...(takes !== undefined && { takes: oneOf('takes', takes, ['input', 'output']) }),
-    ...(keyForm !== undefined && { keyForm: oneOf('keyForm', keyForm, ['canonical', 'as-sent']) }),
+    register: checkedBoolean('register', register),
+    schemaIdIn: checkedChoice('schemaIdIn', schemaIdIn, ['payload', 'header']),
+    ...(takes !== undefined && { takes: checkedChoice('takes', takes, ['input', 'output']) }),
+    ...(keyForm !== undefined && {
+      keyForm: checkedChoice('keyForm', keyForm, ['canonical', 'as-sent']),
+    }),
   });
 }
 
@@ -220,10 +228,10 @@ function partOf(
   if (!('~standard' in format)) {
     const right =
       'a Standard Schema, a serializer, or the result of avro(…), protobuf(…) or jsonSchema(…)';
-    throw invalid(name, right, given);
+    throw invalidArgument(name, right, given);
   }
   try {
-    return { ...part, schema: standardSchema(format, warnerOf(topic, name)) };
+    return { ...part, schema: standardSchema(format, schemaWarnerOf(topic, name)) };
   } catch (cause) {
     throw new RelevoError('INVALID_SCHEMA', `subject "${subject}": ${messageOf(cause)}`, { cause });
   }

@@ -1,7 +1,7 @@
 /** Replaces `defineTopic` results in options with topic names, which the rest of the SDK works with. */
 import { assert } from '@relevo/base/assert';
 import { RelevoError } from '@relevo/client-connection/errors';
-import { invalid } from '@relevo/client-connection/options';
+import { invalidArgument } from '@relevo/client-connection/options';
 import type { NewTopic, TopicConfig } from '../admin-options.ts';
 import type {
   ConsumedRecord,
@@ -17,8 +17,8 @@ import type {
 import type { QueueOptions } from '../queue/queue-options.ts';
 import { recordDecoder } from './decoding.ts';
 import type { DecoderOf } from './decoding.ts';
-import { registryOf } from './registry.ts';
-import type { RegistryDeps } from './registry.ts';
+import { schemaRegistryOf } from './registry.ts';
+import type { SchemaRegistryClientDeps } from './registry.ts';
 import { isTopic } from './topic.ts';
 import type { Topic, TopicKey, TopicRecord, TopicRecords, TopicValue } from './topic.ts';
 
@@ -76,9 +76,9 @@ interface Sources {
 const STRATEGY_PREFIX = 'io.confluent.kafka.serializers.subject.';
 
 /** Returns the options with topic names in place of `defineTopic` objects, and a decoder for those topics. */
-export function withNames<Options extends Sources>(
+export function withTopicNames<Options extends Sources>(
   options: Options | Sources,
-  deps: RegistryDeps,
+  deps: SchemaRegistryClientDeps,
 ): [Options, DecoderOf | undefined] {
   const { topics, partitions } = options ?? {};
   const given: unknown[] = Array.isArray(topics)
@@ -97,7 +97,7 @@ export function withNames<Options extends Sources>(
   const byName = new Map<string, Topic>();
   const nameOf = (topic: unknown): string => {
     if (!isTopic(topic))
-      throw invalid('a topic beside a defined one', 'the result of defineTopic too', topic);
+      throw invalidArgument('a topic beside a defined one', 'the result of defineTopic too', topic);
     if ((byName.get(topic.name) ?? topic) !== topic)
       throw new RelevoError(
         'INVALID_ARGUMENT',
@@ -110,7 +110,7 @@ export function withNames<Options extends Sources>(
     given === topics
       ? { topics: given.map(nameOf) }
       : { partitions: (partitions ?? []).map((each) => ({ ...each, topic: nameOf(each?.topic) })) };
-  const registry = registryOf(deps);
+  const registry = schemaRegistryOf(deps);
   const decoderOf: DecoderOf = (record) => {
     const topic = byName.get(record.topic);
     assert(topic !== undefined, 'records come only from the given topics');
@@ -120,7 +120,7 @@ export function withNames<Options extends Sources>(
 }
 
 /** Adds the topic settings that turn on the brokers' schema validation. Settings in `config` take precedence. */
-export function withValidation(topic: Topic, config: TopicConfig = {}): TopicConfig {
+export function withSchemaValidation(topic: Topic, config: TopicConfig = {}): TopicConfig {
   const added: Record<string, string> = {};
   for (const { name, schema, subject } of [topic.key, topic.value]) {
     if (schema === undefined) continue;

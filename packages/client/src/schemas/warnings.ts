@@ -7,7 +7,7 @@ import type { Finding } from '@relevo/schema/schema';
 export const emitWarning = (text: string): void => process.emitWarning(text, 'RelevoWarning');
 
 /** Returns a function that emits schema warnings for a topic's key or value, and skips repeated messages. */
-export function warnerOf(topic: string, part: RecordPart): (finding: Finding) => void {
+export function schemaWarnerOf(topic: string, part: RecordPart): (finding: Finding) => void {
   const reported = new Set<string>();
   return (finding) => {
     if (reported.has(finding.message)) return;

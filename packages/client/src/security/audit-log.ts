@@ -3,9 +3,9 @@ import { sleep } from '@relevo/base/sleep';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import type { AuditEvent } from '@relevo/domain/audit-event';
 import { RelevoError } from '@relevo/client-connection/errors';
-import { checkNames, flag, within } from '@relevo/client-connection/options';
+import { checkOptionNames, checkedBoolean, checkedNumber } from '@relevo/client-connection/options';
 import type { AdminCallOptions } from '../admin-options.ts';
-import { readRange } from '../queue/job-records.ts';
+import { readOffsetRange } from '../queue/job-records.ts';
 import type { RecordsDeps } from '../queue/job-records.ts';
 
 export interface AuditQuery extends AdminCallOptions {
@@ -21,19 +21,19 @@ const POLL_MS = 250;
 /** How many recent event ids are remembered to drop duplicates. A duplicate follows soon after its original. */
 const IDS_KEPT = 100_000;
 
-export async function* readAudit(
+export async function* readAuditLog(
   deps: AuditDeps,
   query: AuditQuery,
 ): AsyncGenerator<AuditEvent, void> {
-  checkNames('call of security.audit', query, {
+  checkOptionNames('call of security.audit', query, {
     fromMs: true,
     follow: true,
     timeoutMs: true,
     signal: true,
   });
   const { fromMs = 0, follow = false, ...call } = query;
-  within('fromMs', fromMs, 0, Number.MAX_SAFE_INTEGER);
-  flag('follow', follow);
+  checkedNumber('fromMs', fromMs, 0, Number.MAX_SAFE_INTEGER);
+  checkedBoolean('follow', follow);
   const offsetAt = async (at: number | 'latest'): Promise<number> =>
     (await deps.listOffsets({ ...call, topic: AUDIT_TOPIC, at }))[0]?.offset ?? -1;
   const isNew = withoutRepeats();
@@ -47,7 +47,7 @@ export async function* readAudit(
       offset ??= await offsetAt(Math.floor(fromMs));
       if (offset < 0) offset = until;
       const range = { topic: AUDIT_TOPIC, partition: 0, offset, until };
-      for await (const records of readRange(deps, range, {
+      for await (const records of readOffsetRange(deps, range, {
         ...call,
         isolation: 'read_uncommitted',
       })) {

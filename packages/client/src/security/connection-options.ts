@@ -1,7 +1,7 @@
 /** The `tls` and `sasl` options, modelled on those of KafkaJS. Error messages never show their secrets. */
 import type { ConnectionOptions } from 'node:tls';
 import { RelevoError } from '@relevo/client-connection/errors';
-import { checkNames, oneOf } from '@relevo/client-connection/options';
+import { checkOptionNames, checkedChoice } from '@relevo/client-connection/options';
 
 export type SaslOptions = (
   | {
@@ -75,7 +75,7 @@ function checkedSasl(given: SaslOptions, hasTls: boolean): SaslOptions {
     typeof given === 'object' && given !== null && !Array.isArray(given),
     'sasl must be an object such as { username, password }',
   );
-  checkNames('login (sasl)', given, {
+  checkOptionNames('login (sasl)', given, {
     mechanism: true,
     username: true,
     password: true,
@@ -83,7 +83,7 @@ function checkedSasl(given: SaslOptions, hasTls: boolean): SaslOptions {
     allowPlaintext: true,
   });
   const asked = String(given.mechanism ?? 'scram-sha-256').toLowerCase();
-  const mechanism = oneOf('sasl.mechanism', asked, [
+  const mechanism = checkedChoice('sasl.mechanism', asked, [
     'scram-sha-256',
     'scram-sha-512',
     'plain',

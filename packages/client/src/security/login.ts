@@ -19,7 +19,7 @@ type LoginPorts = Pick<Ports, 'clock' | 'random' | 'cryptography'>;
 /** Takes a channel, and returns the function that gives each of its calls the `authorization` header. */
 export type Login = (channel: Channel) => (path: string) => Promise<string | undefined>;
 
-export function loginWith(sasl: SaslOptions, ports: LoginPorts): Login {
+export function createLogin(sasl: SaslOptions, ports: LoginPorts): Login {
   if (sasl.mechanism === 'oauthbearer') {
     const header = bearer(sasl.oauthBearerProvider, ports);
     return () => header;

@@ -15,14 +15,20 @@ import type {
   DescribeSecurityResponse,
 } from '@relevo/rpc/gen/client/security';
 import { RelevoError } from '@relevo/client-connection/errors';
-import { checkNames, flag, list, text, within } from '@relevo/client-connection/options';
+import {
+  checkOptionNames,
+  checkedBoolean,
+  checkedArray,
+  checkedString,
+  checkedNumber,
+} from '@relevo/client-connection/options';
 import type { AdminCallOptions } from '../admin-options.ts';
 import type { ControllerCalls } from '../moves-admin.ts';
-import { readAudit } from './audit-log.ts';
+import { readAuditLog } from './audit-log.ts';
 import type { AuditDeps, AuditQuery } from './audit-log.ts';
-import { suggestFrom } from './suggestions.ts';
+import { suggestRights } from './suggestions.ts';
 import type { Suggestions } from './suggestions.ts';
-import { TASK_NAMES, rightsFor } from './tasks.ts';
+import { TASK_NAMES, rightsForTasks } from './tasks.ts';
 import type { NeededRight, RightPattern, Tasks } from './tasks.ts';
 
 export interface Grant extends Tasks, AdminCallOptions {
@@ -105,12 +111,16 @@ export class SecurityAdmin {
   async setPassword(
     options: { readonly user: string; readonly password: string } & AdminCallOptions,
   ): Promise<void> {
-    checkNames('call of security.setPassword', options, { user: true, password: true, ...CALL });
+    checkOptionNames('call of security.setPassword', options, {
+      user: true,
+      password: true,
+      ...CALL,
+    });
     const { password } = options;
     if (typeof password !== 'string' || password === '')
       throw new RelevoError('INVALID_ARGUMENT', 'password must be a non-empty string');
     const { cryptography, random } = this.#calls.ports;
-    const user = text('user', options.user);
+    const user = checkedString('user', options.user);
     const hashes = SCRAM_MECHANISMS.map(async (mechanism) => {
       const [salt, iterations] = [random.bytes(SALT_BYTES), ITERATIONS_MIN];
       return {
@@ -126,8 +136,8 @@ export class SecurityAdmin {
 
   /** Removes a user's password, role memberships, quotas and MQTT sessions, and the rules that allow it something. */
   async deleteUser(options: { readonly user: string } & AdminCallOptions): Promise<void> {
-    checkNames('call of security.deleteUser', options, { user: true, ...CALL });
-    await this.#alter({ deleteUsers: [text('user', options.user)] }, options);
+    checkOptionNames('call of security.deleteUser', options, { user: true, ...CALL });
+    await this.#alter({ deleteUsers: [checkedString('user', options.user)] }, options);
   }
 
   /** Adds the ACL rules needed for the activities in `grant`, such as `produce` or `consume`, and returns them. */
@@ -145,7 +155,7 @@ export class SecurityAdmin {
     denial = false,
     ...grant
   }: Grant & { readonly denial?: boolean }): Promise<Acl[]> {
-    const wanted = new Set(rulesOf(grant, flag('denial', denial)).map(aclKey));
+    const wanted = new Set(rulesOf(grant, checkedBoolean('denial', denial)).map(aclKey));
     const removeAcls = (await this.acls(grant)).filter((acl) => wanted.has(aclKey(acl)));
     await this.#alter({ removeAcls }, grant);
     return removeAcls;
@@ -160,12 +170,12 @@ export class SecurityAdmin {
   async alterAcls(
     options: { readonly add?: readonly Acl[]; readonly remove?: readonly Acl[] } & AdminCallOptions,
   ): Promise<void> {
-    checkNames('call of security.alterAcls', options, { add: true, remove: true, ...CALL });
+    checkOptionNames('call of security.alterAcls', options, { add: true, remove: true, ...CALL });
     const { add = [], remove = [] } = options;
     await this.#alter(
       {
-        addAcls: list('add', add).map(checkedAcl),
-        removeAcls: list('remove', remove).map(checkedAcl),
+        addAcls: checkedArray('add', add).map(checkedAcl),
+        removeAcls: checkedArray('remove', remove).map(checkedAcl),
       },
       options,
     );
@@ -176,8 +186,8 @@ export class SecurityAdmin {
    * `orders.*`, it tests only one matching name.
    */
   async why(options: RightsQuestion & Tasks): Promise<RightsAnswer<NeededRight>> {
-    checkNames('call of security.why', options, { ...TASK_NAMES, ...QUESTION });
-    const needed = rightsFor(options);
+    checkOptionNames('call of security.why', options, { ...TASK_NAMES, ...QUESTION });
+    const needed = rightsForTasks(options);
     // The rights `read` and `write` imply `describe`, but a deny rule can still take it away. So
     // check `describe` too, and report it only in that case.
     const implied = needed.filter(
@@ -197,13 +207,13 @@ export class SecurityAdmin {
   async check(
     options: RightsQuestion & { readonly rights: readonly Right[] },
   ): Promise<RightsAnswer<Right>> {
-    checkNames('call of security.check', options, { rights: true, ...QUESTION });
-    return this.#check(options, list('rights', options.rights));
+    checkOptionNames('call of security.check', options, { rights: true, ...QUESTION });
+    return this.#check(options, checkedArray('rights', options.rights));
   }
 
   /** The queues that have a dead-letter topic, sorted, and whether they may write to it. */
   async deadLetterRights(options: AdminCallOptions = {}): Promise<readonly DeadLetterRight[]> {
-    checkNames('call of security.deadLetterRights', options, CALL);
+    checkOptionNames('call of security.deadLetterRights', options, CALL);
     const what = 'listing the rights of queues';
     return (await this.#calls.read(SecurityService.listDeadLetterRights, {}, what, options)).queues;
   }
@@ -220,20 +230,23 @@ export class SecurityAdmin {
       readonly remove?: readonly string[];
     } & AdminCallOptions,
   ): Promise<void> {
-    checkNames('call of security.alterRole', options, {
+    checkOptionNames('call of security.alterRole', options, {
       role: true,
       add: true,
       remove: true,
       ...CALL,
     });
-    const role = text('role', options.role);
-    if (list('add', options.add ?? []).includes('*'))
+    const role = checkedString('role', options.role);
+    if (checkedArray('add', options.add ?? []).includes('*'))
       throw new RelevoError(
         'INVALID_ARGUMENT',
         'a role cannot have everybody as a member: give its rights to the user * instead',
       );
     const members = (name: 'add' | 'remove'): RoleMember[] =>
-      list(name, options[name] ?? []).map((user) => ({ role, user: text('a user', user) }));
+      checkedArray(name, options[name] ?? []).map((user) => ({
+        role,
+        user: checkedString('a user', user),
+      }));
     await this.#alter({ addMembers: members('add'), removeMembers: members('remove') }, options);
   }
 
@@ -241,8 +254,8 @@ export class SecurityAdmin {
   async deleteRole(
     options: { readonly role: string } & AdminCallOptions,
   ): Promise<{ readonly members: RoleMember[]; readonly rules: Acl[] }> {
-    checkNames('call of security.deleteRole', options, { role: true, ...CALL });
-    const role = text('role', options.role);
+    checkOptionNames('call of security.deleteRole', options, { role: true, ...CALL });
+    const role = checkedString('role', options.role);
     const members = (await this.members(options)).filter((member) => member.role === role);
     const rules = (await this.acls(options)).filter(
       ({ principal }) => principal === `Role:${role}`,
@@ -260,35 +273,41 @@ export class SecurityAdmin {
   async setQuotas(
     options: { readonly quotas: readonly Quota[] } & AdminCallOptions,
   ): Promise<void> {
-    checkNames('call of security.setQuotas', options, { quotas: true, ...CALL });
-    const setQuotas = list('quotas', options.quotas).map((quota) => {
-      checkNames('quota', quota, { user: true, clientId: true, ip: true, name: true, rate: true });
+    checkOptionNames('call of security.setQuotas', options, { quotas: true, ...CALL });
+    const setQuotas = checkedArray('quotas', options.quotas).map((quota) => {
+      checkOptionNames('quota', quota, {
+        user: true,
+        clientId: true,
+        ip: true,
+        name: true,
+        rate: true,
+      });
       const [user, clientId, ip] = (['user', 'clientId', 'ip'] as const).map(
-        (key) => quota[key] && text(key, quota[key]),
+        (key) => quota[key] && checkedString(key, quota[key]),
       );
       const rate =
         quota.rate === null
           ? undefined
-          : String(within('rate', quota.rate, 0.001, Number.MAX_SAFE_INTEGER));
-      return { user, clientId, ip, name: text('name', quota.name), rate };
+          : String(checkedNumber('rate', quota.rate, 0.001, Number.MAX_SAFE_INTEGER));
+      return { user, clientId, ip, name: checkedString('name', quota.name), rate };
     });
     await this.#alter({ setQuotas }, options);
   }
 
   /** The events of the audit log, in the order in which they were stored, without repeats. Needs the right to read `__relevo_audit`. */
   audit(query: AuditQuery = {}): AsyncGenerator<AuditEvent, void> {
-    return readAudit(this.#records, query);
+    return readAuditLog(this.#records, query);
   }
 
   /** Suggests ACL rules for the requests that, according to the audit log, only `acl.mode=learn` has let through. */
   async suggest(
     options: Omit<AuditQuery, 'follow'> & { readonly user?: string } = {},
   ): Promise<Suggestions> {
-    checkNames('call of security.suggest', options, { user: true, fromMs: true, ...CALL });
+    checkOptionNames('call of security.suggest', options, { user: true, fromMs: true, ...CALL });
     const { user, ...query } = options;
-    return suggestFrom(
+    return suggestRights(
       this.audit(query),
-      user === undefined ? user : text('user', user),
+      user === undefined ? user : checkedString('user', user),
       async (use) => (await this.#check({ ...query, ...use }, use.rights)).rights,
     );
   }
@@ -306,9 +325,9 @@ export class SecurityAdmin {
     const { user = '', roles = [], host = '' } = options;
     const rights = asked.map((right) => ({
       ...right,
-      name: text('name', right.name) + (right.prefixed === true ? '*' : ''),
+      name: checkedString('name', right.name) + (right.prefixed === true ? '*' : ''),
     }));
-    const request = { user, roles: list('roles', roles), host, rights };
+    const request = { user, roles: checkedArray('roles', roles), host, rights };
     const { verdicts, ...answer } = await this.#calls.read(
       SecurityService.checkRights,
       request,
@@ -349,20 +368,22 @@ export class SecurityAdmin {
 }
 
 function rulesOf(grant: Grant, deny: boolean): Acl[] {
-  checkNames('grant', grant, { user: true, role: true, host: true, ...TASK_NAMES, ...CALL });
+  checkOptionNames('grant', grant, { user: true, role: true, host: true, ...TASK_NAMES, ...CALL });
   const { user, role, host = '*' } = grant;
   if ((user === undefined) === (role === undefined))
     throw new RelevoError('INVALID_ARGUMENT', 'give either user or role');
   const principal =
-    user === undefined ? `Role:${text('role', role ?? '')}` : `User:${text('user', user)}`;
-  const rules = rightsFor(grant).map(({ action, type, name, prefixed }) =>
+    user === undefined
+      ? `Role:${checkedString('role', role ?? '')}`
+      : `User:${checkedString('user', user)}`;
+  const rules = rightsForTasks(grant).map(({ action, type, name, prefixed }) =>
     checkedAcl({ principal, host, action, type, name, prefixed, deny }),
   );
   return [...new Map(rules.map((rule) => [aclKey(rule), rule])).values()];
 }
 
 function checkedAcl(acl: Acl): Acl {
-  checkNames('rule', acl, {
+  checkOptionNames('rule', acl, {
     principal: true,
     host: true,
     action: true,
@@ -372,7 +393,7 @@ function checkedAcl(acl: Acl): Acl {
     deny: true,
   });
   for (const name of ['principal', 'host', 'action', 'type', 'name'] as const)
-    text(name, acl[name]);
-  for (const name of ['prefixed', 'deny'] as const) flag(name, acl[name]);
+    checkedString(name, acl[name]);
+  for (const name of ['prefixed', 'deny'] as const) checkedBoolean(name, acl[name]);
   return acl;
 }

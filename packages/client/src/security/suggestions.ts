@@ -2,17 +2,17 @@
  * Derives minimal ACL rules from the audit log. With `acl.mode=learn`, brokers log requests instead
  * of denying them.
  */
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import { ANONYMOUS_NAME, coversAction } from '@relevo/base/rights';
 import type { Acl, Right } from '@relevo/base/rights';
 import type { AuditEvent } from '@relevo/domain/audit-event';
 import {
   CLIENT_ID_PLACEHOLDER,
-  filterFor,
+  fillFilterPlaceholders,
   validateMqttRule,
   isPlaceholder,
 } from '@relevo/domain/mqtt-rules';
-import { lastingPartOf } from '../processor/processor-id.ts';
+import { stableIdPrefixOf } from '../processor/processor-id.ts';
 import type { RightPattern } from './tasks.ts';
 
 export interface Suggestions {
@@ -53,7 +53,7 @@ const RIGHTS_PER_CALL = 1000;
 /** The audit log cuts names to this length. */
 const NAME_LENGTH_CUT = 1024;
 
-export async function suggestFrom(
+export async function suggestRights(
   events: AsyncIterable<AuditEvent>,
   onlyUser: string | undefined,
   check: Check,
@@ -110,7 +110,10 @@ export async function suggestFrom(
 }
 
 const isExact = (name: string): boolean =>
-  name !== '' && name !== '*' && name.length < NAME_LENGTH_CUT && printable(name) === name;
+  name !== '' &&
+  name !== '*' &&
+  name.length < NAME_LENGTH_CUT &&
+  escapeControlCharacters(name) === name;
 
 const fitsMqttRule = (right: Right): boolean =>
   right.type !== 'mqttTopic' ||
@@ -122,14 +125,14 @@ function patternOf(right: Right, user: string, clientId: string): RightPattern {
     const name = right.name.replaceAll(/[^/]+/g, (level) =>
       level === clientId ? CLIENT_ID_PLACEHOLDER : level,
     );
-    if (filterFor({ name, deny: false }, user, clientId) === right.name)
+    if (fillFilterPlaceholders({ name, deny: false }, user, clientId) === right.name)
       return { ...right, name, prefixed: false };
   }
   if (right.type !== 'transactionalId') return { ...right, prefixed: false };
   const ofProducer = `${clientId}-`;
   const isRandom =
     right.name.startsWith(ofProducer) && UUID.test(right.name.slice(ofProducer.length));
-  const prefix = isRandom ? ofProducer : lastingPartOf(right.name);
+  const prefix = isRandom ? ofProducer : stableIdPrefixOf(right.name);
   return { ...right, name: prefix ?? right.name, prefixed: prefix !== undefined };
 }
 

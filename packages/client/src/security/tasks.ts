@@ -3,8 +3,15 @@ import { ACTIONS, CLUSTER_NAME, RESOURCE_TYPES } from '@relevo/base/rights';
 import type { Acl, Action, ResourceType, Right } from '@relevo/base/rights';
 import { validateMqttRule } from '@relevo/domain/mqtt-rules';
 import { RelevoError } from '@relevo/client-connection/errors';
-import { checkNames, flag, invalid, list, oneOf, text } from '@relevo/client-connection/options';
-import type { NamesOf } from '@relevo/client-connection/options';
+import {
+  checkOptionNames,
+  checkedBoolean,
+  invalidArgument,
+  checkedArray,
+  checkedChoice,
+  checkedString,
+} from '@relevo/client-connection/options';
+import type { OptionNames } from '@relevo/client-connection/options';
 
 /** One name or several. `*` is all, and `orders.*` all that begin with `orders.`. */
 type Names = string | readonly string[];
@@ -88,10 +95,10 @@ const RIGHTS: Readonly<Record<Task, readonly (readonly [ResourceType, ...Action[
 const TASKS = Object.keys(RIGHTS) as Task[];
 export const TASK_NAMES = Object.fromEntries(
   [...TASKS, 'rights'].map((task) => [task, true]),
-) as NamesOf<Tasks>;
+) as OptionNames<Tasks>;
 
 /** Lists the ACL rights needed for tasks such as `produce`. Throws INVALID_ARGUMENT if `tasks` is empty. */
-export function rightsFor(tasks: Tasks): NeededRight[] {
+export function rightsForTasks(tasks: Tasks): NeededRight[] {
   const ofTasks = TASKS.flatMap((task) =>
     patternsOf(task, tasks).flatMap((pattern) =>
       RIGHTS[task].flatMap(([type, ...actions]) =>
@@ -105,7 +112,7 @@ export function rightsFor(tasks: Tasks): NeededRight[] {
       ),
     ),
   );
-  const rights = [...ofTasks, ...list('rights', tasks.rights ?? []).map(single)];
+  const rights = [...ofTasks, ...checkedArray('rights', tasks.rights ?? []).map(single)];
   for (const right of rights) {
     const problem = right.type === 'mqttTopic' ? validateMqttRule(right) : undefined;
     if (problem !== undefined) throw new RelevoError('INVALID_ARGUMENT', problem);
@@ -115,25 +122,25 @@ export function rightsFor(tasks: Tasks): NeededRight[] {
 }
 
 function single(right: RightPattern): NeededRight {
-  checkNames('right', right, { action: true, type: true, name: true, prefixed: true });
+  checkOptionNames('right', right, { action: true, type: true, name: true, prefixed: true });
   return {
     task: 'rights',
-    action: oneOf('action', right.action, ACTIONS),
-    type: oneOf('type', right.type, RESOURCE_TYPES),
-    name: text('name', right.name),
-    prefixed: flag('prefixed', right.prefixed ?? false),
+    action: checkedChoice('action', right.action, ACTIONS),
+    type: checkedChoice('type', right.type, RESOURCE_TYPES),
+    name: checkedString('name', right.name),
+    prefixed: checkedBoolean('prefixed', right.prefixed ?? false),
   };
 }
 
 function patternsOf(task: Task, tasks: Tasks): Pick<Acl, 'name' | 'prefixed'>[] {
   if (task === 'monitor' || task === 'mirror' || task === 'operate')
-    return flag(task, tasks[task] ?? false) ? [{ name: '*', prefixed: false }] : [];
+    return checkedBoolean(task, tasks[task] ?? false) ? [{ name: '*', prefixed: false }] : [];
   const given = tasks[task] ?? [];
-  return (typeof given === 'string' ? [given] : list(task, given)).map((one) => {
-    const prefixed = text(task, one) !== '*' && one.endsWith('*');
+  return (typeof given === 'string' ? [given] : checkedArray(task, given)).map((one) => {
+    const prefixed = checkedString(task, one) !== '*' && one.endsWith('*');
     const name = prefixed ? one.slice(0, -1) : one;
     if (RIGHTS[task][0]?.[0] === 'topic' && one !== '*' && !/^[\w.-]+$/.test(name)) {
-      throw invalid(task, 'the name of a topic, or its beginning followed by *', one);
+      throw invalidArgument(task, 'the name of a topic, or its beginning followed by *', one);
     }
     return { name, prefixed };
   });

@@ -19,7 +19,7 @@ import { messageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client-connection/errors';
 import type { PreparedRecord } from '../producer/prepared-record.ts';
 import type { SendHandle } from '../producer/producer-batch.ts';
-import { contextIn, withContext, withoutContext } from './trace-headers.ts';
+import { extractTraceContext, withTraceContext, withoutTraceContext } from './trace-headers.ts';
 import type { RecordSpan, TracedRecord, Tracing, Work } from './tracing.ts';
 
 const GROUP = 'messaging.consumer.group.name';
@@ -33,7 +33,7 @@ export class OpenTelemetry implements Tracing {
 
   prepared(record: PreparedRecord, parent: Context = context.active()): PreparedRecord {
     const active = trace.getSpanContext(parent) ?? INVALID_SPAN_CONTEXT;
-    const given = contextIn(record.headers);
+    const given = extractTraceContext(record.headers);
     // Keep a trace header from a different trace: the application set it on purpose. A header from
     // the active trace was just copied from a consumed record, and is replaced.
     const isKept = given !== undefined && given.traceId !== active.traceId;
@@ -42,7 +42,7 @@ export class OpenTelemetry implements Tracing {
       : { kind: SpanKind.PRODUCER };
     return {
       ...record,
-      headers: isKept ? record.headers : withContext(record.headers, active),
+      headers: isKept ? record.headers : withTraceContext(record.headers, active),
       trace: (checked, handle, accumulator) => {
         const span = this.#start(handle ? 'send' : 'create', checked.topic, options, parent);
         const headers = isKept ? checked.headers : withSpan(checked.headers, span);
@@ -97,7 +97,7 @@ export class OpenTelemetry implements Tracing {
   #process(records: readonly TracedRecord[], ambient: Context, more: Attributes): Span {
     const [first] = records;
     const only = records.length === 1 ? first : undefined;
-    const senders = records.map(({ headers }) => contextIn(headers));
+    const senders = records.map(({ headers }) => extractTraceContext(headers));
     const sender = only && senders[0];
     const parent = sender ? trace.setSpanContext(ambient, sender) : ambient;
     const linked = sender ? [sender, trace.getSpanContext(ambient)] : senders;
@@ -138,8 +138,8 @@ const startSpan = (name: string, options: SpanOptions, parent: Context): Span =>
 /** Sets the trace headers from `span`. If that is a no-op span (no tracer provider), it removes them instead. */
 const withSpan = (headers: PreparedRecord['headers'], span: Span): PreparedRecord['headers'] =>
   isSpanContextValid(span.spanContext())
-    ? withContext(headers, span.spanContext())
-    : withoutContext(headers);
+    ? withTraceContext(headers, span.spanContext())
+    : withoutTraceContext(headers);
 
 async function runIn<Result>(span: Span, parent: Context, work: Work<Result>): Promise<Result> {
   try {

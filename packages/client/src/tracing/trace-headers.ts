@@ -10,7 +10,7 @@ const STATE = 'tracestate';
 const PARENT_FORMAT = /^(?!ff)([\da-f]{2})-([\da-f]{32})-([\da-f]{16})-([\da-f]{2})(-.*)?$/;
 
 /** Reads the trace context from record headers. Returns undefined if there is no valid one. */
-export function contextIn(headers: readonly HeaderInput[]): SpanContext | undefined {
+export function extractTraceContext(headers: readonly HeaderInput[]): SpanContext | undefined {
   const [, version, traceId = '', spanId = '', flags = '', more] =
     PARENT_FORMAT.exec(textOf(headers, PARENT)) ?? [];
   const found = { traceId, spanId, traceFlags: Number.parseInt(flags, 16), isRemote: true };
@@ -20,11 +20,11 @@ export function contextIn(headers: readonly HeaderInput[]): SpanContext | undefi
 }
 
 /** Returns the headers with this trace context in place of any earlier one. */
-export function withContext(
+export function withTraceContext(
   headers: readonly HeaderInput[],
   { traceId, spanId, traceFlags, traceState }: SpanContext,
 ): readonly HeaderInput[] {
-  const all = withoutContext(headers);
+  const all = withoutTraceContext(headers);
   const flags = traceFlags.toString(16).padStart(2, '0');
   all.push([PARENT, utf8Encode(`00-${traceId}-${spanId}-${flags}`)]);
   const state = traceState?.serialize() ?? '';
@@ -32,7 +32,7 @@ export function withContext(
   return all;
 }
 
-export const withoutContext = (headers: readonly HeaderInput[]): HeaderInput[] =>
+export const withoutTraceContext = (headers: readonly HeaderInput[]): HeaderInput[] =>
   headers.filter(([name]) => name !== PARENT && name !== STATE);
 
 function textOf(headers: readonly HeaderInput[], wanted: string): string {

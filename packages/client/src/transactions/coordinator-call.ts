@@ -2,10 +2,15 @@
 import { RpcError } from '@relevo/base/ports';
 import type { Method } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
-import { RelevoError, callError, closedError, isRetriable } from '@relevo/client-connection/errors';
+import {
+  RelevoError,
+  toRelevoError,
+  closedError,
+  isRetriable,
+} from '@relevo/client-connection/errors';
 import { deferred, onAbort } from '@relevo/client-connection/waiting';
 import type { LinkDeps } from '../group/coordinator-link.ts';
-import { coordinatorIn } from '../group/coordinator.ts';
+import { findCoordinatorInMetadata } from '../group/coordinator.ts';
 
 export interface CoordinatorCall<Request, Response> {
   /** Names the operation in error messages, such as `committing offsets of group "billing"`. */
@@ -48,7 +53,7 @@ export async function callCoordinator<Request, Response>(
       return response;
     } catch (error) {
       if (error instanceof RelevoError && error.code === 'ABORTED') break;
-      const cause = callError(what, error);
+      const cause = toRelevoError(what, error);
       if (!cause.retriable && !isRetriable(error)) {
         const outcomeUnknown =
           attempt > 0 || cause.outcomeUnknown || cause.code === 'UNKNOWN_SERVER_ERROR';
@@ -84,7 +89,8 @@ async function callOnce<Request, Response>(
       signal,
     });
   }
-  const current = (): string | undefined => coordinatorIn(metadata.view, key, topic)?.address;
+  const current = (): string | undefined =>
+    findCoordinatorInMetadata(metadata.view, key, topic)?.address;
   const address = current();
   if (address === undefined)
     throw new RpcError('UNAVAILABLE', 'there is no coordinator at the moment');

@@ -4,7 +4,7 @@
  *   open --the function has finished--> draining --all writes have succeeded--> complete
  *   open, draining --a write fails | timeout | a record is added while draining--> failed
  */
-import { RelevoError, callError } from '@relevo/client-connection/errors';
+import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import { deferred } from '@relevo/client-connection/waiting';
 import type { Accumulator } from '../producer/accumulator.ts';
 import type { PreparedRecord } from '../producer/prepared-record.ts';
@@ -71,7 +71,7 @@ export class OpenTransaction {
       this.#beginWrite();
       this.#accumulator.submit(record, handle);
     } catch (error) {
-      handle.reject(callError('sending a record', error));
+      handle.reject(toRelevoError('sending a record', error));
     }
   }
 
@@ -81,7 +81,7 @@ export class OpenTransaction {
     this.#beginWrite();
     write().then(
       () => this.#answered(),
-      (error: unknown) => this.fail(callError('sending offsets', error)),
+      (error: unknown) => this.fail(toRelevoError('sending offsets', error)),
     );
   }
 

@@ -5,10 +5,10 @@ import type {
   CommitInTransactionRequest,
   CommitOffsetsResponse,
 } from '@relevo/rpc/gen/client/groups';
-import { RelevoError, brokerError, callError } from '@relevo/client-connection/errors';
+import { RelevoError, brokerError, toRelevoError } from '@relevo/client-connection/errors';
 import type { LinkDeps } from '../group/coordinator-link.ts';
 import type { OffsetSnapshot } from '../group/offset-snapshot.ts';
-import { isFenced, isGone } from '../group/offsets.ts';
+import { isMemberFencedError, isTopicDeletedError } from '../group/offsets.ts';
 import { callCoordinator } from './coordinator-call.ts';
 
 /** The consumer offsets that a transaction commits. */
@@ -57,12 +57,13 @@ export async function sendOffsets(
       ),
     );
   } catch (error) {
-    throw asFenced(callError(what, error));
+    throw asFenced(toRelevoError(what, error));
   }
 }
 
 /** Maps all errors that mean a lost partition to FENCED_MEMBER_EPOCH, as the application handles them alike. */
 function asFenced(cause: RelevoError): RelevoError {
-  const isLost = isFenced(cause) || isGone(cause) || cause.code === 'STALE_MEMBER_EPOCH';
+  const isLost =
+    isMemberFencedError(cause) || isTopicDeletedError(cause) || cause.code === 'STALE_MEMBER_EPOCH';
   return isLost ? new RelevoError('FENCED_MEMBER_EPOCH', cause.message, { cause }) : cause;
 }

@@ -5,9 +5,14 @@ import type {
   TransactionDescription,
 } from '@relevo/rpc/gen/client/transactions';
 import type { AnyBroker, AnyBrokerCall } from '@relevo/client-connection/any-broker';
-import { list, oneOf, text, wholeWithin } from '@relevo/client-connection/options';
+import {
+  checkedArray,
+  checkedChoice,
+  checkedString,
+  checkedInteger,
+} from '@relevo/client-connection/options';
 import type { TopicPartition } from '@relevo/client-connection/topic-partition';
-import { checkCall } from '../admin-options.ts';
+import { checkAdminCallOptions } from '../admin-options.ts';
 import type { AdminCallOptions } from '../admin-options.ts';
 import { checkedTransactionalId } from './transaction-options.ts';
 
@@ -104,14 +109,15 @@ export class TransactionAdmin {
 
   /** The transactional ids that the coordinators know. */
   async list(options: TransactionsQuery = {}): Promise<ListedTransactions> {
-    checkCall('call of transactions.list', options, {
+    checkAdminCallOptions('call of transactions.list', options, {
       states: true,
       producerIds: true,
       minOpenMs: true,
     });
     const { states = [], producerIds = [], minOpenMs } = options;
-    for (const state of list('states', states)) oneOf('a state', state, TRANSACTION_STATES);
-    for (const id of list('producerIds', producerIds)) checkNatural('a producer id', id);
+    for (const state of checkedArray('states', states))
+      checkedChoice('a state', state, TRANSACTION_STATES);
+    for (const id of checkedArray('producerIds', producerIds)) checkNatural('a producer id', id);
     checkNatural('minOpenMs', minOpenMs ?? 0);
     const call = callOf('listing the transactions', options);
     const answer = await this.#brokers.call(
@@ -127,7 +133,7 @@ export class TransactionAdmin {
     transactionalId: string,
     options: AdminCallOptions = {},
   ): Promise<DescribedTransaction> {
-    checkCall('call of transactions.describe', options);
+    checkAdminCallOptions('call of transactions.describe', options);
     const call = callOf(`describing "${checkedTransactionalId(transactionalId)}"`, options);
     return described(
       await this.#brokers.call(Service.describeTransaction, { transactionalId }, call),
@@ -142,7 +148,7 @@ export class TransactionAdmin {
     transactionalId: string,
     options: AdminCallOptions = {},
   ): Promise<DescribedTransaction> {
-    checkCall('call of transactions.abort', options);
+    checkAdminCallOptions('call of transactions.abort', options);
     const call = callOf(
       `aborting the transaction of "${checkedTransactionalId(transactionalId)}"`,
       options,
@@ -152,18 +158,27 @@ export class TransactionAdmin {
 
   /** The producers that the partitions of a topic remember, sorted by partition and producer id. */
   async producers(options: ProducersQuery): Promise<readonly DescribedProducer[]> {
-    checkCall('call of transactions.producers', options, { topic: true, partitions: true });
+    checkAdminCallOptions('call of transactions.producers', options, {
+      topic: true,
+      partitions: true,
+    });
     const { topic, partitions = [] } = options;
-    for (const partition of list('partitions', partitions)) checkPartition(partition);
-    const call = callOf(`describing the producers of topic "${text('topic', topic)}"`, options);
+    for (const partition of checkedArray('partitions', partitions)) checkPartition(partition);
+    const call = callOf(
+      `describing the producers of topic "${checkedString('topic', topic)}"`,
+      options,
+    );
     const answer = await this.#brokers.call(Service.describeProducers, { topic, partitions }, call);
     return answer.producers.map(describedProducer);
   }
 
   /** Transactions that are open in a partition, but that no coordinator will end. They block read_committed consumers. */
   async findHanging(options: HangingQuery = {}): Promise<readonly DescribedProducer[]> {
-    checkCall('call of transactions.findHanging', options, { topic: true, minOpenMs: true });
-    const topic = options.topic === undefined ? '' : text('topic', options.topic);
+    checkAdminCallOptions('call of transactions.findHanging', options, {
+      topic: true,
+      minOpenMs: true,
+    });
+    const topic = options.topic === undefined ? '' : checkedString('topic', options.topic);
     const { minOpenMs = 0 } = options;
     checkNatural('minOpenMs', minOpenMs);
     const call = callOf('looking for hanging transactions', options);
@@ -180,7 +195,7 @@ export class TransactionAdmin {
    * abort. Rejects with INVALID_TXN_STATE unless a hanging transaction starts at `startOffset`.
    */
   async abortHanging(options: HangingAbort): Promise<DescribedProducer> {
-    checkCall('call of transactions.abortHanging', options, {
+    checkAdminCallOptions('call of transactions.abortHanging', options, {
       topic: true,
       partition: true,
       startOffset: true,
@@ -188,7 +203,10 @@ export class TransactionAdmin {
     const { topic, partition, startOffset } = options;
     checkPartition(partition);
     checkNatural('startOffset', startOffset);
-    const call = callOf(`aborting a transaction in ${text('topic', topic)}-${partition}`, options);
+    const call = callOf(
+      `aborting a transaction in ${checkedString('topic', topic)}-${partition}`,
+      options,
+    );
     const request = { topic, partition, startOffset };
     return describedProducer(
       await this.#brokers.call(Service.abortHangingTransaction, request, call),
@@ -202,9 +220,10 @@ const callOf = (
 ): AnyBrokerCall => ({ what, timeoutMs, signal, attemptMs: ATTEMPT_MS });
 
 const checkNatural = (name: string, value: number): number =>
-  wholeWithin(name, value, 0, Number.MAX_SAFE_INTEGER);
+  checkedInteger(name, value, 0, Number.MAX_SAFE_INTEGER);
 
-const checkPartition = (value: number): number => wholeWithin('a partition', value, 0, 2 ** 31 - 1);
+const checkPartition = (value: number): number =>
+  checkedInteger('a partition', value, 0, 2 ** 31 - 1);
 
 const known = (value: number): number | undefined => (value < 0 ? undefined : value);
 

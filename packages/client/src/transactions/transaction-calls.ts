@@ -1,13 +1,13 @@
 /** Implements `producer.transaction`: validates its arguments, and builds the `tx` object for its callback. */
 import { uuidFromBytes } from '@relevo/base/ids';
-import { RelevoError, callError } from '@relevo/client-connection/errors';
+import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import { GroupConsumer } from '../group/group-consumer.ts';
 import type { AccumulatorDeps, WriterWait } from '../producer/accumulator.ts';
 import type { AnyRecord, PreparedRecord, RecordPreparer } from '../producer/prepared-record.ts';
 import { producerSettings } from '../producer/producer-options.ts';
 import type { ProducerOptions, ProducerSettings, Receipt } from '../producer/producer-options.ts';
 import type { Producers } from '../producer/producers.ts';
-import { isList, prepareAll } from '../producer/send-all.ts';
+import { isReadonlyArray, prepareAll } from '../producer/send-all.ts';
 import type { OpenTransaction } from './open-transaction.ts';
 import {
   checkTransaction,
@@ -22,7 +22,7 @@ type Deps = AccumulatorDeps & { readonly clientId: string; readonly producers: P
 
 const TIMEOUT_MS = 30_000;
 
-export class TransactionCalls<Key, Value> {
+export class ProducerTransactions<Key, Value> {
   readonly #id: string | undefined;
   readonly #timeoutMs: number;
   readonly #producer: ProducerSettings;
@@ -51,7 +51,7 @@ export class TransactionCalls<Key, Value> {
     // that our own first transaction would not begin.
     this.#transactor = this.#newTransactor();
     deps.producers.idHolders.add(this);
-    this.#transactor.holdId(() => deps.producers.idHolders.delete(this));
+    this.#transactor.fenceAndKeepIdAlive(() => deps.producers.idHolders.delete(this));
   }
 
   get bufferedBytes(): number {
@@ -66,7 +66,7 @@ export class TransactionCalls<Key, Value> {
    * Throws inside this producer's transaction callback. There, `producer.send` would write outside
    * of the transaction, and `producer.transaction` would deadlock.
    */
-  checkOutside(): void {
+  checkOutsideTransaction(): void {
     if (!this.#scope.isInside) return;
     const message =
       'producer.send and producer.transaction cannot be called inside a transaction of the same producer; use tx.send, or a second producer';
@@ -79,7 +79,7 @@ export class TransactionCalls<Key, Value> {
   ): Promise<Result> {
     checkTransaction(work, options);
     this.#checkIdempotent();
-    this.checkOutside();
+    this.checkOutsideTransaction();
     const { consumer, attempts, signal } = options;
     this.#transactor ??= this.#newTransactor();
     const done = this.#transactor.run({
@@ -127,9 +127,11 @@ export function transactionOf<Key, Value>(
     new Promise((resolve, reject) => open.add(record, { resolve, reject }));
   const start = (input: Input | readonly Input[]): Promise<Receipt | Receipt[]> => {
     try {
-      return isList(input) ? Promise.all(prepareAll(input, prepare).map(add)) : add(prepare(input));
+      return isReadonlyArray(input)
+        ? Promise.all(prepareAll(input, prepare).map(add))
+        : add(prepare(input));
     } catch (thrown) {
-      const error = callError('sending a record', thrown);
+      const error = toRelevoError('sending a record', thrown);
       open.fail(error);
       return Promise.reject(error);
     }

@@ -3,12 +3,12 @@ import { TRANSACTIONAL_ID_LENGTH_MAX } from '@relevo/domain/transactions-topic';
 import {
   DAY_MS,
   checkMethods,
-  checkNames,
-  invalid,
-  text,
-  wholeWithin,
+  checkOptionNames,
+  invalidArgument,
+  checkedString,
+  checkedInteger,
 } from '@relevo/client-connection/options';
-import type { NamesOf } from '@relevo/client-connection/options';
+import type { OptionNames } from '@relevo/client-connection/options';
 import type { GroupConsumer } from '../group/group-consumer.ts';
 import type { ProducerRecord, Receipt } from '../producer/producer-options.ts';
 import type { Reported, Topic, TopicRecord, TopicRecords } from '../schemas/topic.ts';
@@ -53,21 +53,21 @@ export interface TransactionOptions {
   readonly signal?: AbortSignal;
 }
 
-const NAMES: NamesOf<TransactionOptions> = { consumer: true, attempts: true, signal: true };
+const NAMES: OptionNames<TransactionOptions> = { consumer: true, attempts: true, signal: true };
 
 /** Validates the arguments of `producer.transaction`. Throws INVALID_ARGUMENT. */
 export function checkTransaction(work: unknown, options: TransactionOptions): void {
   if (typeof work !== 'function')
-    throw invalid('the first argument of transaction', 'a function', work);
-  checkNames('transaction', options, NAMES);
+    throw invalidArgument('the first argument of transaction', 'a function', work);
+  checkOptionNames('transaction', options, NAMES);
   checkMethods('signal', options.signal, ['addEventListener', 'removeEventListener']);
-  wholeWithin('attempts', options.attempts ?? 1, 1, 1_000);
+  checkedInteger('attempts', options.attempts ?? 1, 1, 1_000);
 }
 
 export function checkedTransactionalId(id: string): string {
-  if (text('transactionalId', id).length <= TRANSACTIONAL_ID_LENGTH_MAX) return id;
-  throw invalid('transactionalId', `at most ${TRANSACTIONAL_ID_LENGTH_MAX} characters`, id);
+  if (checkedString('transactionalId', id).length <= TRANSACTIONAL_ID_LENGTH_MAX) return id;
+  throw invalidArgument('transactionalId', `at most ${TRANSACTIONAL_ID_LENGTH_MAX} characters`, id);
 }
 
 export const checkedTransactionTimeout = (timeoutMs: number): number =>
-  wholeWithin('transactionTimeoutMs', timeoutMs, 100, DAY_MS);
+  checkedInteger('transactionTimeoutMs', timeoutMs, 100, DAY_MS);

@@ -1,7 +1,7 @@
 /**
  * A producer's calls to its transaction coordinator. Each transaction has its own epoch (KIP-890),
  * so brokers refuse a late batch of an earlier one. Depending on a call's answer, another call
- * (`#due`) must succeed before the next transaction can begin:
+ * (`#dueCall`) must succeed before the next transaction can begin:
  *
  *   call             answer                   due next
  *   any              a new epoch              nothing
@@ -18,7 +18,7 @@ import type { ProducerIdentity } from '@relevo/client-core/partition-producer';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { TransactionsService } from '@relevo/rpc/gen/client/transactions';
 import type { TransactionalProducer } from '@relevo/rpc/gen/client/transactions';
-import { RelevoError, callError } from '@relevo/client-connection/errors';
+import { RelevoError, toRelevoError } from '@relevo/client-connection/errors';
 import type { LinkDeps } from '../group/coordinator-link.ts';
 import type { WriterWait } from '../producer/accumulator.ts';
 import type { ProducerSettings } from '../producer/producer-options.ts';
@@ -48,12 +48,12 @@ export class TransactionSession {
   readonly #deps: LinkDeps;
   readonly #closed = new AbortController();
   #identity: ProducerIdentity | undefined;
-  #due: Call | undefined = 'init';
+  #dueCall: Call | undefined = 'init';
   #answeredMs = 0;
   #beginning: Promise<ProducerIdentity> | undefined;
   #fenced: RelevoError | undefined;
   /** The call to the coordinator that is running. */
-  #pending: { readonly what: string; readonly sinceMs: number } | undefined;
+  #pendingCall: { readonly what: string; readonly sinceMs: number } | undefined;
 
   constructor(settings: TransactionSettings, deps: LinkDeps) {
     this.transactionalId = settings.transactionalId;
@@ -64,7 +64,7 @@ export class TransactionSession {
 
   /** Returns the producer id and epoch, or undefined while an init, commit or abort has yet to succeed. */
   get(): ProducerIdentity | undefined {
-    return this.#due === undefined ? this.#identity : undefined;
+    return this.#dueCall === undefined ? this.#identity : undefined;
   }
 
   /** Set once this producer has been fenced. All later transactions fail with this error. */
@@ -74,13 +74,13 @@ export class TransactionSession {
 
   /** Whether the last transaction still needs its commit or abort. */
   get isUnsettled(): boolean {
-    return this.#due === 'commit' || this.#due === 'abort';
+    return this.#dueCall === 'commit' || this.#dueCall === 'abort';
   }
 
   waits(): readonly WriterWait[] {
-    if (this.#pending === undefined) return [];
-    const message = `${this.#pending.what}: its coordinator has not confirmed it; check the brokers that lead ${TRANSACTIONS_TOPIC}`;
-    const forMs = this.#deps.ports.clock.monotonicMs() - this.#pending.sinceMs;
+    if (this.#pendingCall === undefined) return [];
+    const message = `${this.#pendingCall.what}: its coordinator has not confirmed it; check the brokers that lead ${TRANSACTIONS_TOPIC}`;
+    const forMs = this.#deps.ports.clock.monotonicMs() - this.#pendingCall.sinceMs;
     return [{ cause: 'unavailable', topic: TRANSACTIONS_TOPIC, forMs, message }];
   }
 
@@ -94,17 +94,17 @@ export class TransactionSession {
 
   async #makeDueCalls(): Promise<ProducerIdentity> {
     const idleMs = this.#deps.ports.clock.monotonicMs() - this.#answeredMs;
-    if (this.#due === undefined && idleMs >= this.renewalMs) {
-      this.#due = 'init';
+    if (this.#dueCall === undefined && idleMs >= this.renewalMs) {
+      this.#dueCall = 'init';
       // Register as a new producer. That fences nobody else, because our transactional id is
       // random.
       if (this.#settings.isRandomId) this.#identity = undefined;
     }
-    while (this.#due !== undefined) {
+    while (this.#dueCall !== undefined) {
       if (this.#fenced !== undefined) throw this.#fenced;
-      const call = this.#due;
-      const cause = await this.#make(call, this.#settings.producer.deliveryTimeoutMs);
-      if (cause !== undefined && this.#due === call) {
+      const call = this.#dueCall;
+      const cause = await this.#makeCall(call, this.#settings.producer.deliveryTimeoutMs);
+      if (cause !== undefined && this.#dueCall === call) {
         throw (
           this.#fenced ??
           new RelevoError(cause.code, `${cause.message}; the new transaction has not begun`, {
@@ -126,18 +126,18 @@ export class TransactionSession {
 
   /** Commits the transaction. If it rejects but may have committed, the error has `outcomeUnknown` (invariant C1). */
   async commit(): Promise<void> {
-    const cause = await this.#make('commit', this.#settings.producer.deliveryTimeoutMs);
+    const cause = await this.#makeCall('commit', this.#settings.producer.deliveryTimeoutMs);
     if (cause === undefined) return;
     if (cause.outcomeUnknown && cause.code !== 'TRANSACTION_ABORTABLE') {
       const message = `${cause.message}; the transaction may be committed, so run an empty transaction to settle it, and check before you repeat it`;
       throw new RelevoError(cause.code, message, { cause, outcomeUnknown: true });
     }
-    throw this.#fenced ?? abortedTransaction(cause);
+    throw this.#fenced ?? transactionAbortedError(cause);
   }
 
   /** Aborts the transaction, and never rejects. A failed abort is completed before the next transaction begins. */
   async abort(): Promise<void> {
-    const error = await this.#make('abort', this.#settings.producer.requestTimeoutMs);
+    const error = await this.#makeCall('abort', this.#settings.producer.requestTimeoutMs);
     if (error !== undefined) this.#deps.ports.logger.debug('abort failed', { why: error.message });
   }
 
@@ -146,32 +146,32 @@ export class TransactionSession {
   }
 
   /** Returns the error, if the call fails. */
-  async #make(call: Call, timeoutMs: number): Promise<RelevoError | undefined> {
+  async #makeCall(call: Call, timeoutMs: number): Promise<RelevoError | undefined> {
     const what = `${VERBS[call]} a transaction of "${this.transactionalId}"`;
-    this.#due = call;
-    this.#pending = { what, sinceMs: this.#deps.ports.clock.monotonicMs() };
+    this.#dueCall = call;
+    this.#pendingCall = { what, sinceMs: this.#deps.ports.clock.monotonicMs() };
     try {
       const next = await this.#send(call, { what, timeoutMs });
       this.#identity = {
         producerId: producerId(next.producerId),
         producerEpoch: producerEpoch(next.producerEpoch),
       };
-      this.#due = undefined;
+      this.#dueCall = undefined;
       this.#answeredMs = this.#deps.ports.clock.monotonicMs();
       return undefined;
     } catch (thrown) {
-      const error = callError(what, thrown);
+      const error = toRelevoError(what, thrown);
       if (error.code !== 'TIMED_OUT') this.#onRefused(call, error);
       return error;
     } finally {
-      this.#pending = undefined;
+      this.#pendingCall = undefined;
     }
   }
 
   #onRefused(call: Call, cause: RelevoError): void {
-    this.#due = call === 'commit' && cause.code === 'TRANSACTION_ABORTABLE' ? 'abort' : 'init';
+    this.#dueCall = call === 'commit' && cause.code === 'TRANSACTION_ABORTABLE' ? 'abort' : 'init';
     if (this.#settings.isRandomId) {
-      if (this.#due === 'init') this.#identity = undefined;
+      if (this.#dueCall === 'init') this.#identity = undefined;
     } else if (cause.code === 'PRODUCER_FENCED') {
       const message = `a newer producer has the transactional id "${this.transactionalId}", or the cluster was restored or rewound; close this one, or give each running instance its own id`;
       this.#fenced = new RelevoError('PRODUCER_FENCED', message, { cause });
@@ -209,7 +209,7 @@ export class TransactionSession {
   }
 }
 
-export const abortedTransaction = (cause: RelevoError): RelevoError =>
+export const transactionAbortedError = (cause: RelevoError): RelevoError =>
   new RelevoError(
     'TRANSACTION_ABORTED',
     `the transaction was aborted, and you can run it again: ${cause.message}`,

@@ -15,7 +15,7 @@ import type { AccumulatorDeps, WriterWait } from '../producer/accumulator.ts';
 import { OpenTransaction } from './open-transaction.ts';
 import { sendOffsets } from './send-offsets.ts';
 import type { TransactionOffsets } from './send-offsets.ts';
-import { TransactionSession, abortedTransaction } from './transaction-session.ts';
+import { TransactionSession, transactionAbortedError } from './transaction-session.ts';
 import type { TransactionSettings } from './transaction-session.ts';
 
 export interface TransactionRequest<Result> {
@@ -49,11 +49,11 @@ const TRANSIENT: ReadonlySet<RelevoErrorCode> = new Set<RelevoErrorCode>([
  * Whether a write that failed with this error can succeed in a new transaction. That includes a
  * batch rejected on a retry: it may just be too large, and a new transaction can send it in parts.
  */
-export const isTransient = ({ code, outcomeUnknown }: RelevoError): boolean =>
+export const isRetriableInNewTransaction = ({ code, outcomeUnknown }: RelevoError): boolean =>
   TRANSIENT.has(code) || (isRecordRefused(code) && outcomeUnknown);
 
 /** Whether a consumer can recover from this transaction error by rewinding to its committed offsets. */
-export const mayGoOnAfter = ({ code, outcomeUnknown }: RelevoError): boolean =>
+export const isRecoverableByRewind = ({ code, outcomeUnknown }: RelevoError): boolean =>
   outcomeUnknown ||
   code === 'TRANSACTION_ABORTED' ||
   code === 'FENCED_MEMBER_EPOCH' ||
@@ -100,7 +100,7 @@ export class Transactor {
    * Fences earlier producers with our transactional id, in the background. If that fails, the first
    * transaction tries again.
    */
-  takeOver(): void {
+  fenceEarlierProducers(): void {
     this.#session.begin().catch((error: unknown) => {
       this.#deps.ports.logger.debug('could not take over the transactional id', {
         why: messageOf(error),
@@ -113,11 +113,11 @@ export class Transactor {
    * the id expired, the coordinator would forget its epoch, and a fenced producer could use it
    * again.
    */
-  holdId(onReleased: () => void): void {
+  fenceAndKeepIdAlive(onReleased: () => void): void {
     if (this.#isClosed || this.#session.fenced !== undefined) return onReleased();
-    this.takeOver();
+    this.fenceEarlierProducers();
     this.#renewal = this.#deps.ports.timers.after(this.#session.renewalMs, () => {
-      this.#last = this.#last.then(() => this.holdId(onReleased));
+      this.#last = this.#last.then(() => this.fenceAndKeepIdAlive(onReleased));
     });
   }
 
@@ -169,13 +169,13 @@ export class Transactor {
   }
 
   async #runOnce<Result>(request: TransactionRequest<Result>, attempt: number): Promise<Result> {
-    this.#checkWanted(request);
+    this.#throwIfCancelled(request);
     const identity = await this.#begin(request);
-    this.#checkWanted(request);
+    this.#throwIfCancelled(request);
     const open = new OpenTransaction(this.#accumulator, attempt);
     let result: Result;
     try {
-      result = await this.#write(open, identity, request);
+      result = await this.#runCallback(open, identity, request);
     } catch (error) {
       const { failure } = open;
       open.fail(endedError());
@@ -203,14 +203,14 @@ export class Transactor {
     }
   }
 
-  #checkWanted({ signal, offsets }: TransactionRequest<unknown>): void {
+  #throwIfCancelled({ signal, offsets }: TransactionRequest<unknown>): void {
     if (this.#isClosed) throw closedError('the producer');
     if (signal?.aborted === true) throw abortedError('the transaction', { cause: signal.reason });
     offsets?.check?.();
   }
 
   /** Runs the transaction's callback, and waits until all its records and offsets are written. */
-  async #write<Result>(
+  async #runCallback<Result>(
     open: OpenTransaction,
     identity: ProducerIdentity,
     { work, offsets, signal }: TransactionRequest<Result>,
@@ -259,7 +259,8 @@ export class Transactor {
 
   /** Builds the error for an aborted transaction. It never has `outcomeUnknown`, because nothing was committed. */
   #errorAfterAbort(cause: RelevoError): RelevoError {
-    if (isTransient(cause)) return this.#session.fenced ?? abortedTransaction(cause);
+    if (isRetriableInNewTransaction(cause))
+      return this.#session.fenced ?? transactionAbortedError(cause);
     return new RelevoError(cause.code, `${cause.message}; nothing was committed`, { cause });
   }
 }

@@ -1,5 +1,5 @@
 /** A group without committed offsets says where it starts. */
-import { loggerWith } from '../../src/client-logger.ts';
+import { loggerWithFields } from '../../src/client-logger.ts';
 import { expect, test } from 'vitest';
 import { groupScenario } from './group-world.ts';
 
@@ -11,7 +11,10 @@ test.each([
   groupScenario(async (scene) => {
     const lines: unknown[] = [];
     const keep = (...line: unknown[]): void => void lines.push(line);
-    const logger = loggerWith({ debug: () => undefined, info: keep, warn: keep, error: keep }, {});
+    const logger = loggerWithFields(
+      { debug: () => undefined, info: keep, warn: keep, error: keep },
+      {},
+    );
     for (const [round, name] of ['first', 'second'].entries()) {
       const instance = await scene.instance(name, { from }, { logger });
       const reading = scene.readAll(instance);

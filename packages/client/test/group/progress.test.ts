@@ -1,4 +1,4 @@
-import { Lanes } from '../../src/group/lanes.ts';
+import { LaneScheduler } from '../../src/group/lanes.ts';
 import { Progress } from '../../src/group/progress.ts';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
@@ -56,7 +56,7 @@ describe('the offset to commit', () => {
 
 describe('lanes', () => {
   test('work on one item of a lane at a time, in order, and on all lanes', () => {
-    const lanes = new Lanes<string>();
+    const lanes = new LaneScheduler<string>();
     for (const item of ['a1', 'a2', 'b1', 'a3']) lanes.add(item.slice(0, 1), item);
     const first = lanes.next(1);
     const second = lanes.next(1);
@@ -67,7 +67,7 @@ describe('lanes', () => {
   });
 
   test('are forgotten when they are empty', () => {
-    const lanes = new Lanes<number>();
+    const lanes = new LaneScheduler<number>();
     for (const item of [1, 2]) {
       lanes.add('a', item);
       const work = lanes.next(1);

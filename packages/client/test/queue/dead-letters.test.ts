@@ -1,8 +1,8 @@
 /** Retries, discards and redrives through the brokers and the SDK, against a plain list of the letters that wait. */
 import { DEAD_LETTER_HEADERS } from '@relevo/domain/queue-headers';
-import type { Redrive } from '@relevo/http-server/inspection/redrives';
+import type { RedriveRequest } from '@relevo/http-server/inspection/redrives';
 import type { BrokerParts } from '@relevo/server/node-types';
-import { CLUSTER } from '@relevo/services/core/access';
+import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import { expect, test } from 'vitest';
 import { historySeeds } from '../../../../test/lib/history-seeds.ts';
 import { upTo } from '../group/group-world.ts';
@@ -42,8 +42,8 @@ function operatorOf(scene: QueueWorld, brokers: readonly BrokerParts[]) {
       );
       return letters.map((letter, at) => ({ ...letter, offset: receipts[at]?.offset ?? -1 }));
     },
-    settle: async (request: Partial<Redrive>, broker = 0): Promise<number> => {
-      const { topics } = await via(broker).redrives.run(CLUSTER, {
+    settle: async (request: Partial<RedriveRequest>, broker = 0): Promise<number> => {
+      const { topics } = await via(broker).redrives.run(INTERNAL_CALLER, {
         ...CREW,
         execute: true,
         ...request,
@@ -53,11 +53,11 @@ function operatorOf(scene: QueueWorld, brokers: readonly BrokerParts[]) {
     listed: async (): Promise<string[]> => {
       const values: string[] = [];
       const request = { ...CREW, limit: 7, reservation: { set: () => undefined } };
-      let page = await via().deadLetters.read(CLUSTER, { ...request, from: undefined });
+      let page = await via().deadLetters.read(INTERNAL_CALLER, { ...request, from: undefined });
       for (;;) {
         values.push(...page.letters.map(({ record }) => new TextDecoder().decode(record.value)));
         if (page.next === undefined) return values.sort();
-        page = await via().deadLetters.read(CLUSTER, { ...request, from: page.next });
+        page = await via().deadLetters.read(INTERNAL_CALLER, { ...request, from: page.next });
       }
     },
     sent: async (): Promise<string[]> => {
@@ -134,7 +134,7 @@ test.each(historySeeds(1, 0))(
         all.push(...fresh);
         waiting = [...waiting, ...fresh].sort((a, b) => a.partition - b.partition);
         const group = round % 2 === 0 ? 'crew' : undefined;
-        const summary = await via().deadLetters.summarize(CLUSTER, { ...CREW, group });
+        const summary = await via().deadLetters.summarize(INTERNAL_CALLER, { ...CREW, group });
         const errors = summary.errors.filter((row) => row.group === 'crew');
         expect(errors.flatMap(({ error, count }) => upTo(count).map(() => error)).sort()).toEqual(
           waiting.map(({ error }) => error).sort(),
@@ -144,7 +144,7 @@ test.each(historySeeds(1, 0))(
         const anyCall = (limit = Infinity): { chosen: Letter[]; run: () => Promise<number> } => {
           const { error, errorId } = errors[below(errors.length)] ?? expect.unreachable();
           const letters = all.filter(() => below(6) === 0);
-          const choices: [Partial<Redrive>, (letter: Letter) => boolean][] = [
+          const choices: [Partial<RedriveRequest>, (letter: Letter) => boolean][] = [
             [{ errorId }, (letter) => letter.error === error],
             [{ errorContains: 'code 40' }, (letter) => letter.error.includes('code 40')],
             [{ letters }, (letter) => letters.includes(letter)],
@@ -183,7 +183,7 @@ test.each(historySeeds(1, 0))(
         waiting = waiting.filter((letter) => !settled.has(letter));
         await world.sleep(200);
         expect(await listed()).toEqual(valuesOf(waiting));
-        const counts = await via().deadLetterCounts.of(CLUSTER, ['crew']);
+        const counts = await via().deadLetterCounts.of(INTERNAL_CALLER, ['crew']);
         expect(counts.get('crew')).toEqual({ count: waiting.length, isComplete: true });
       }
       expect(await queues.redrive('crew')).toMatchObject({ redriven: waiting.length });
@@ -226,7 +226,7 @@ test(
   'a discard needs the ACLs of a redrive, except that for writing jobs',
   scenario(async ({ via, fail, listed }, { refused }) => {
     const letters = (await fail(ERRORS)).slice(1);
-    const user = { ...CLUSTER, principal: { kind: 'user', name: 'ann' } } as const;
+    const user = { ...INTERNAL_CALLER, principal: { kind: 'user', name: 'ann' } } as const;
     const run = (discards: boolean) =>
       via().redrives.run(user, { ...CREW, letters, discards, execute: true });
     for (const right of [
@@ -257,9 +257,11 @@ test(
       await open.send({ topic: 'dead', partition: 0, value: 'other' });
       await fail(ERRORS);
       const reason = expect.stringContaining('an open transaction hides partition 0');
-      const counts = await via().deadLetterCounts.of(CLUSTER, ['crew']);
+      const counts = await via().deadLetterCounts.of(INTERNAL_CALLER, ['crew']);
       expect(counts.get('crew')).toEqual({ count: 0, isComplete: false, reason });
-      expect(await via().deadLetters.summarize(CLUSTER, CREW)).toMatchObject({ notes: [reason] });
+      expect(await via().deadLetters.summarize(INTERNAL_CALLER, CREW)).toMatchObject({
+        notes: [reason],
+      });
     });
   }),
 );

@@ -70,7 +70,7 @@ async function prepare(scene: QueueWorld): Promise<number[]> {
 }
 
 async function cutOff(scene: QueueWorld, id: number) {
-  scene.cluster.cut(id, { out: true, into: true }, ['admin']);
+  scene.cluster.isolate(id, { out: true, into: true }, ['admin']);
   await scene.world.sleep(4000);
 }
 

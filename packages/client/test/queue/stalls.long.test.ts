@@ -4,7 +4,7 @@ import { serializers } from '@relevo/client';
 import type { PartHealth, Relevo } from '@relevo/client';
 import { Registry } from 'prom-client';
 import { describe, expect, test } from 'vitest';
-import { loggerWith } from '../../src/client-logger.ts';
+import { loggerWithFields } from '../../src/client-logger.ts';
 import { outcomeOf, upTo } from '../group/group-world.ts';
 import { queueScenario } from './queue-world.ts';
 import type { QueueWorld } from './queue-world.ts';
@@ -27,7 +27,10 @@ const scenario = (run: (scene: QueueWorld, client: Relevo, warnings: Warning[]) 
     async (scene) => {
       const warnings: Warning[] = [];
       const warn = (event: string, fields?: Warning) => void warnings.push({ event, ...fields });
-      const logger: Ports['logger'] = loggerWith({ debug() {}, info() {}, warn, error: warn }, {});
+      const logger: Ports['logger'] = loggerWithFields(
+        { debug() {}, info() {}, warn, error: warn },
+        {},
+      );
       const { client, queue } = await scene.worker('a', {}, { logger });
       await queue.close();
       await run(scene, client, warnings);

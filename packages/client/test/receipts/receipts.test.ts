@@ -4,7 +4,7 @@ import { defined } from '@relevo/base/assert';
 import { route } from '@relevo/base/ports';
 import type { Ports } from '@relevo/base/ports';
 import type { Receipt } from '@relevo/client';
-import { formatToken, parseToken } from '@relevo/record/receipt-token';
+import { formatReceiptToken, parseReceiptToken } from '@relevo/record/receipt-token';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import {
@@ -137,8 +137,8 @@ test(
   'mistyped and made-up tokens are not verified',
   scenario(async ({ client, write, verify }) => {
     const token = (await write('a', 'b'))[0]?.token ?? '';
-    const claim = defined(parseToken(token), 'a claim');
-    const forged = (change: object) => verify([formatToken({ ...claim, ...change })]);
+    const claim = defined(parseReceiptToken(token), 'a claim');
+    const forged = (change: object) => verify([formatReceiptToken({ ...claim, ...change })]);
     const withoutToken = await client.producer().send(records(1));
     expect(await verify([token.replace(':0:0:', ':0:1:'), ...withoutToken, token])).toEqual([
       'invalid:',

@@ -168,10 +168,10 @@ describe('after a broker has shed producers', () => {
     const manager = parts.partitions as PartitionManager;
     const { log } = defined(manager.partition(topicId, 0), 'the partition');
     const producers = log.producers as ProducerState;
-    for (const entry of [...producers.forgettable()]) {
-      producers.forget(entry, true);
+    for (const entry of [...producers.evictable()]) {
+      producers.evict(entry, true);
       const id = producerId(entry.producerId + idsAhead);
-      producers.forget({ ...entry, producerId: id, epoch: producerEpoch(epoch) }, true);
+      producers.evict({ ...entry, producerId: id, epoch: producerEpoch(epoch) }, true);
     }
   }
 

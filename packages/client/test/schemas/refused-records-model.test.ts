@@ -4,7 +4,7 @@
  */
 import { defineTopic, serializers } from '@relevo/client';
 import type { RelevoError } from '@relevo/client';
-import { loadFormats } from '@relevo/services/schemas/parsed-schemas';
+import { loadSchemaParsers } from '@relevo/services/schemas/parsed-schemas';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
@@ -12,7 +12,7 @@ import { expect, test } from 'vitest';
 import { z } from 'zod';
 import { historySeeds } from '../../../../test/lib/history-seeds.ts';
 
-await loadFormats();
+await loadSchemaParsers();
 
 const topic = 'orders';
 const orders = defineTopic(topic, { value: z.object({ n: z.int().min(0), pad: z.string() }) });

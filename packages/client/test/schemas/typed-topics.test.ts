@@ -3,7 +3,7 @@ import { Relevo, defineTopic, serializers, stringHeaders } from '@relevo/client'
 import type { Topic } from '@relevo/client';
 import { avro } from '@relevo/client/avro';
 import { protobuf } from '@relevo/client/protobuf';
-import { loadFormats } from '@relevo/services/schemas/parsed-schemas';
+import { loadSchemaParsers } from '@relevo/services/schemas/parsed-schemas';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import { expect, test } from 'vitest';
 import { z } from 'zod';
@@ -13,7 +13,7 @@ import { queueScenario } from '../queue/queue-world.ts';
 import type { QueueWorld } from '../queue/queue-world.ts';
 import { failure } from '../support.ts';
 
-await loadFormats();
+await loadSchemaParsers();
 
 const Order = z.object({ cents: z.int() });
 const orders = defineTopic('orders', { value: Order });

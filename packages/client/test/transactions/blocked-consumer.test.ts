@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { loggerWith } from '../../src/client-logger.ts';
+import { loggerWithFields } from '../../src/client-logger.ts';
 import { groupScenario } from '../group/group-world.ts';
 
 const FIRST = { topic: 'orders', partition: 0 };
@@ -9,7 +9,7 @@ test(
   groupScenario(async (scene) => {
     const warnings: unknown[] = [];
     const warn = (...line: unknown[]): void => void warnings.push(line);
-    const logger = loggerWith({ debug() {}, info() {}, warn, error: warn }, {});
+    const logger = loggerWithFields({ debug() {}, info() {}, warn, error: warn }, {});
     const a = await scene.instance('a', {}, { logger });
     void scene.readAll(a);
     await scene.admin.producer().transaction(async (tx) => {

@@ -1,14 +1,14 @@
 /** The setting `tls`, as options of `node:tls`. */
 import { z } from 'zod';
 
-export type Tls = Partial<Record<'ca' | 'cert' | 'key' | 'servername', string>>;
+export type TlsSettings = Partial<Record<'ca' | 'cert' | 'key' | 'servername', string>>;
 
 const pem = z
   .string()
   .includes('-----BEGIN', 'use PEM text, such as ${file:ca.pem}')
   .exactOptional();
 
-export const TLS: z.ZodType<Tls> = z.strictObject({
+export const TLS_SETTINGS: z.ZodType<TlsSettings> = z.strictObject({
   ca: pem,
   cert: pem,
   key: pem,

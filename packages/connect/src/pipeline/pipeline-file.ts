@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
-import { savedText } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/saved-text';
 import { LineCounter, parseAllDocuments } from 'yaml';
 import type { Document } from 'yaml';
 import { FatalError } from '../errors.ts';
@@ -17,7 +17,7 @@ export async function readPipelineFile(
   const pipelines: Pipeline[] = [];
   let place = path;
   try {
-    const text = savedText(await readFile(path)).replace(/\r\n?/g, '\n');
+    const text = decodeTextFile(await readFile(path)).replace(/\r\n?/g, '\n');
     const pasted = text.split('\n').findIndex((line) => /^[ -]*(\w+: *)?\u00a0/.test(line)) + 1;
     if (pasted > 0)
       throw new Error(

@@ -2,18 +2,25 @@
 import { messageOf } from '@relevo/base/errors';
 import type { LogFields } from '@relevo/base/ports';
 import type { ClientLogger } from '@relevo/client';
-import { loggerWith } from '@relevo/client/internal';
+import { loggerWithFields } from '@relevo/client/internal';
 import { z } from 'zod';
 import type { ConnectorContext, ConnectorFactory, Sink, Source } from '../connector.ts';
 import { FatalError } from '../errors.ts';
 import { settingDigestsOf } from '../targets/targets.ts';
 import { isObject, jsonOf } from '../values.ts';
-import { SINKS, SOURCES } from './kinds.ts';
-import type { Kinds } from './kinds.ts';
-import { Secrets } from './secrets.ts';
+import { SINK_KINDS, SOURCE_KINDS } from './kinds.ts';
+import type { ConnectorKinds } from './kinds.ts';
+import { SecretResolver } from './secrets.ts';
 import type { Environment } from './secrets.ts';
-import { attemptCount, checked, count, oneOrMore, timeLimit, topicName } from './settings.ts';
-import { loadFunction } from './user-code.ts';
+import {
+  attemptCount,
+  parseSettings,
+  countSetting,
+  oneOrMore,
+  timeoutSetting,
+  topicName,
+} from './settings.ts';
+import { loadUserFunction } from './user-code.ts';
 import type { Transform } from './user-code.ts';
 
 interface Common {
@@ -91,7 +98,7 @@ const ENCODE = z.union(
 const COMMON = {
   name: z.string().regex(/^[a-z0-9][\w-]{0,47}$/i, 'use up to 48 letters, digits, "_" and "-"'),
   transform: z.string().optional(),
-  transformTimeout: timeLimit.optional(),
+  transformTimeout: timeoutSetting.optional(),
   transformAttempts: attemptCount.optional(),
   acceptFork: oneOrMore(z.string()).optional(),
   acceptChange: z.string().optional(),
@@ -106,8 +113,8 @@ const WITH_SOURCE = z.strictObject({
   ...COMMON,
   source: CONNECTOR,
   topic: topicName.optional(),
-  partitions: count.optional(),
-  keyPartitions: count.optional(),
+  partitions: countSetting.optional(),
+  keyPartitions: countSetting.optional(),
   encode: ENCODE.optional(),
 });
 const WITH_SINK = z.strictObject({
@@ -125,15 +132,15 @@ export async function buildPipeline(
   { environment = process.env, logger = console }: PipelineOptions,
   api: object,
 ): Promise<Pipeline> {
-  const secrets = new Secrets(environment, directory);
+  const secrets = new SecretResolver(environment, directory);
   try {
     if (!isObject(document) || 'source' in document === 'sink' in document)
       throw new FatalError(
         'a pipeline has either "source" or "sink"; put a line with --- between two pipelines',
       );
-    const filled = secrets.fill(document);
+    const filled = secrets.substitute(document);
     const settings =
-      'source' in document ? checked(WITH_SOURCE, filled) : checked(WITH_SINK, filled);
+      'source' in document ? parseSettings(WITH_SOURCE, filled) : parseSettings(WITH_SINK, filled);
     const { name, transform, transformTimeout, transformAttempts, onError } = settings;
     if (!transform && (transformTimeout ?? transformAttempts) !== undefined)
       throw new FatalError(
@@ -142,7 +149,7 @@ export async function buildPipeline(
     const context = {
       name,
       directory,
-      logger: redacting(loggerWith(logger, { pipeline: name }), secrets),
+      logger: redacting(loggerWithFields(logger, { pipeline: name }), secrets),
       encodesKeys: 'source' in settings && settings.encode?.key !== undefined,
     };
     const common = {
@@ -158,7 +165,7 @@ export async function buildPipeline(
       logger: context.logger,
       deadLetterTopic: onError === 'stop' ? undefined : onError.deadLetterTopic,
       transform: transform
-        ? ((await loadFunction(transform, directory, api)) as Transform)
+        ? ((await loadUserFunction(transform, directory, api)) as Transform)
         : undefined,
     };
     if ('source' in settings) {
@@ -167,7 +174,7 @@ export async function buildPipeline(
         throw new FatalError(
           'dead letters would mix with its records; choose another deadLetterTopic',
         );
-      const connector = await connectorOf(SOURCES, source, context, ['read'], api);
+      const connector = await connectorOf(SOURCE_KINDS, source, context, ['read'], api);
       const id = connector.host === undefined ? name : `${name}.${connector.host}`;
       return {
         ...common,
@@ -184,7 +191,7 @@ export async function buildPipeline(
     const { sink, topics, from, decode } = settings;
     if (topics.includes(common.deadLetterTopic ?? ''))
       throw new FatalError('it would read its own dead letters; choose another deadLetterTopic');
-    const connector = await connectorOf(SINKS, sink, context, ['convert', 'open'], api);
+    const connector = await connectorOf(SINK_KINDS, sink, context, ['convert', 'open'], api);
     return {
       ...common,
       direction: 'sink',
@@ -201,14 +208,14 @@ export async function buildPipeline(
 }
 
 async function connectorOf<Made extends Source | Sink>(
-  kinds: Kinds<Made>,
+  kinds: ConnectorKinds<Made>,
   { kind, ...settings }: z.infer<typeof CONNECTOR>,
   context: ConnectorContext,
   methods: readonly (keyof Made & string)[],
   api: object,
 ): Promise<Made> {
   const create = kind.includes('.')
-    ? ((await loadFunction(kind, context.directory, api)) as ConnectorFactory<Made>)
+    ? ((await loadUserFunction(kind, context.directory, api)) as ConnectorFactory<Made>)
     : (await kinds.get(kind)?.())?.create;
   if (create === undefined)
     throw new FatalError(
@@ -219,7 +226,7 @@ async function connectorOf<Made extends Source | Sink>(
   throw new FatalError(`${kind} must return an object with ${methods.join(' and ')}`);
 }
 
-function redacting(logger: ClientLogger, { redact }: Secrets): PipelineLogger {
+function redacting(logger: ClientLogger, { redact }: SecretResolver): PipelineLogger {
   const write =
     (level: 'debug' | 'info' | 'warn' | 'error') =>
     (event: string, fields: LogFields = {}): void => {

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { resolve } from 'node:path';
 import { unescape } from 'node:querystring';
-import { savedText } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/saved-text';
 import { FatalError } from '../errors.ts';
 import { isObject } from '../values.ts';
 
@@ -15,7 +15,7 @@ const SECRET_NAME = /pass|secret|token|authorization|cookie|credential|(api|acce
 const URL_PASSWORD = /:\/\/[^:/@]*:(.+)@/;
 const URL_PARAMETER = /[?&]([^=&]+)=([^&]+)/g;
 
-export class Secrets {
+export class SecretResolver {
   readonly #environment: Environment;
   readonly #directory: string;
   readonly #known = new Set<string>();
@@ -26,11 +26,11 @@ export class Secrets {
   }
 
   /** Substitutes `${…}` in all strings. It runs after YAML parsing, so that a value cannot inject YAML. */
-  fill(value: unknown, name = ''): unknown {
-    if (Array.isArray(value)) return value.map((each) => this.fill(each, name));
+  substitute(value: unknown, name = ''): unknown {
+    if (Array.isArray(value)) return value.map((each) => this.substitute(each, name));
     if (isObject(value))
       return Object.fromEntries(
-        Object.entries(value).map(([key, each]) => [key, this.fill(each, `${name} ${key}`)]),
+        Object.entries(value).map(([key, each]) => [key, this.substitute(each, `${name} ${key}`)]),
       );
     if (typeof value !== 'string') return value;
     const text = value.replace(REFERENCE, (whole, escape: string, reference: string) => {
@@ -59,7 +59,7 @@ export class Secrets {
   #lookUp(reference: string): string {
     if (reference.startsWith('file:')) {
       const path = resolve(this.#directory, reference.slice('file:'.length));
-      return savedText(readFileSync(path)).replace(/[\r\n]+$/, '');
+      return decodeTextFile(readFileSync(path)).replace(/[\r\n]+$/, '');
     }
     const [name = '', fallback] = reference.split(/:-(.*)/s);
     const value = this.#environment[name] || fallback;

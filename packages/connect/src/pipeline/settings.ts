@@ -1,12 +1,12 @@
 /** Validates settings, which may come as text from the environment. Messages omit values, which may be secrets. */
-import { nearest } from '@relevo/base/nearest';
-import { examplesOf, parseQuantity } from '@relevo/base/quantities';
+import { closestSpelling } from '@relevo/base/nearest';
+import { exampleInputsOf, parseQuantity } from '@relevo/base/quantities';
 import { isTopicName } from '@relevo/base/topic-name';
 import { z } from 'zod';
 import { FatalError } from '../errors.ts';
 
 /** Throws a FatalError that names all mistakes. */
-export function checked<Settings>(schema: z.ZodType<Settings>, given: unknown): Settings {
+export function parseSettings<Settings>(schema: z.ZodType<Settings>, given: unknown): Settings {
   const { data, error } = schema.safeParse(given, { error: explain });
   if (error === undefined) return data;
   const lines = error.issues.map(({ path, message }) =>
@@ -22,7 +22,7 @@ function explain(issue: z.core.$ZodRawIssue): string | undefined {
   const known = Object.keys(issue.inst.shape);
   const unknown = (key: string): string => {
     if (/[:=]/.test(key)) return `write a colon and a space after "${key.split(/[:=]/)[0]}"`;
-    const near = nearest(key, known);
+    const near = closestSpelling(key, known);
     return `there is no setting "${key}" (${near ? `did you mean "${near}"?` : `use ${known.join(', ')}`})`;
   };
   return issue.keys.map(unknown).join('; ');
@@ -31,16 +31,16 @@ function explain(issue: z.core.$ZodRawIssue): string | undefined {
 const quantity = (unit: 'ms' | 'bytes'): z.ZodType<number> =>
   z.preprocess(
     (given) => (typeof given === 'string' ? (parseQuantity(given, unit) ?? given) : given),
-    z.int(`use ${examplesOf(unit)}`).positive(),
+    z.int(`use ${exampleInputsOf(unit)}`).positive(),
   );
 
 /** A setting such as `30s`, parsed to milliseconds. */
-export const duration: z.ZodType<number> = quantity('ms');
+export const durationSetting: z.ZodType<number> = quantity('ms');
 /** A setting such as `64MiB`, parsed to bytes. */
-export const size: z.ZodType<number> = quantity('bytes');
-export const count: z.ZodType<number> = z.coerce.number().int().positive();
+export const sizeSetting: z.ZodType<number> = quantity('bytes');
+export const countSetting: z.ZodType<number> = z.coerce.number().int().positive();
 /** A duration for a timer, which would fire at once if it were longer. */
-export const timeLimit: z.ZodType<number> = duration.refine(
+export const timeoutSetting: z.ZodType<number> = durationSetting.refine(
   (ms) => ms < 2 ** 31,
   'use at most 24d',
 );
@@ -49,7 +49,10 @@ export const attemptCount: z.ZodType<number> = z.preprocess(
   (given) => (typeof given === 'string' ? Number(given) : given),
   z.int(WHOLE).positive(WHOLE),
 );
-export const flag: z.ZodType<boolean> = z.union([z.boolean(), z.stringbool()], 'use true or false');
+export const booleanSetting: z.ZodType<boolean> = z.union(
+  [z.boolean(), z.stringbool()],
+  'use true or false',
+);
 export const topicName: z.ZodType<string> = z
   .string()
   .refine(isTopicName, 'use up to 249 letters, digits, ".", "_" and "-"');

@@ -35,7 +35,7 @@ let turnBeganMs = 0;
  * Imports a user's function, given as `./file.ts` (the default export) or `./file.ts#name`. If that
  * file imports `relevo/connect`, it receives the object `api`.
  */
-export async function loadFunction(
+export async function loadUserFunction(
   reference: string,
   directory: string,
   api: object,
@@ -55,7 +55,7 @@ export async function loadFunction(
 }
 
 /** Runs the user's transform function on a record. Returns undefined if the function filters the record out. */
-export async function transformed(
+export async function applyTransform(
   transform: Transform,
   { topic, key, value, headers, timestamp }: PipelineRecord<Data, Data>,
 ): Promise<PipelineRecord<Uint8Array | null, Uint8Array | null> | undefined> {

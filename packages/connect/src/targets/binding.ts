@@ -9,13 +9,13 @@
 import type { Producer, Relevo } from '@relevo/client';
 import { STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
 import { readTopic } from '../read-topic.ts';
-import { unlessMissing } from '../status.ts';
+import { undefinedIfNotFound } from '../status.ts';
 import { bufferOf } from '../values.ts';
 import type { DatabaseState, Target } from './targets.ts';
 
 const KEY_PREFIX = 'targets/';
 
-export interface Binding {
+export interface TargetBinding {
   readonly version: number;
   /** A random id of this record. */
   readonly id: string;
@@ -33,8 +33,8 @@ export async function readBinding(
   relevo: Relevo,
   pipelineId: string,
   signal: AbortSignal,
-): Promise<Binding | undefined> {
-  let current: Binding | undefined;
+): Promise<TargetBinding | undefined> {
+  let current: TargetBinding | undefined;
   try {
     for await (const records of readTopic(relevo, pipelineId + STATUS_SUFFIX, signal))
       for (const { key, value } of records) {
@@ -42,11 +42,11 @@ export async function readBinding(
           .toString()
           .startsWith(KEY_PREFIX);
         if (!isBinding || value === null) continue;
-        const binding: Binding = JSON.parse(bufferOf(value).toString());
+        const binding: TargetBinding = JSON.parse(bufferOf(value).toString());
         if (binding.version > (current?.version ?? 0)) current = binding;
       }
   } catch (error) {
-    unlessMissing(error);
+    undefinedIfNotFound(error);
   }
   return current;
 }
@@ -55,7 +55,7 @@ export async function readBinding(
 export async function proposeBinding(
   producer: Producer,
   pipelineId: string,
-  binding: Binding,
+  binding: TargetBinding,
 ): Promise<void> {
   await producer.send({
     topic: pipelineId + STATUS_SUFFIX,

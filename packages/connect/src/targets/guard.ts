@@ -9,13 +9,19 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { Producer, Relevo } from '@relevo/client';
-import { untilAvailable } from '@relevo/client/internal';
+import { retryUntilAvailable } from '@relevo/client/internal';
 import { FatalError } from '../errors.ts';
 import type { Pipeline } from '../pipeline/pipeline.ts';
 import { proposeBinding } from './binding.ts';
 import type { BoundDatabase } from './binding.ts';
 import { targetsOf } from './pipeline-targets.ts';
-import { STANDING_BY, hiddenWarning, inspect, lookUp, review } from './review.ts';
+import {
+  STANDBY_MESSAGE,
+  unreadableStatusWarning,
+  inspectDatabase,
+  readPipelineState,
+  reviewTargets,
+} from './review.ts';
 import type { DatabaseState } from './targets.ts';
 
 /** How often, on average, a worker that stands by looks at the group. */
@@ -23,7 +29,7 @@ const STAND_BY_POLL_MS = 1_000;
 const PROPOSALS_MAX = 10;
 
 /** Tells a worker to leave its group, and to stand by. */
-export class RivalError extends FatalError {}
+export class ConflictingWorkerError extends FatalError {}
 
 export class TargetGuard {
   readonly #relevo: Relevo;
@@ -40,7 +46,7 @@ export class TargetGuard {
 
   /** Like `verify`, but asks the cluster only if the sink's database is not as it was last seen. */
   readonly verifyDatabase: () => Promise<void> = coalesced(async () => {
-    const found = await inspect(this.#pipeline, this.#closing.signal);
+    const found = await inspectDatabase(this.#pipeline, this.#closing.signal);
     if (!isDeepStrictEqual(found, this.#lastFound)) await this.verify();
   });
 
@@ -51,35 +57,35 @@ export class TargetGuard {
   }
 
   /** Resolves when the worker may join its group, or `stop` is aborted. Rejects if a target was replaced. */
-  async untilFree(stop: AbortSignal | undefined, onStandBy: () => void): Promise<void> {
+  async untilMayJoin(stop: AbortSignal | undefined, onStandBy: () => void): Promise<void> {
     const signal = stop ?? this.#closing.signal;
     const [relevo, pipeline] = [this.#relevo, this.#pipeline];
     const { logger } = pipeline;
     while (!signal.aborted) {
-      const known = await untilAvailable(relevo, { signal, logger }, () =>
-        lookUp(relevo, pipeline, signal),
+      const known = await retryUntilAvailable(relevo, { signal, logger }, () =>
+        readPipelineState(relevo, pipeline, signal),
       ).catch((error: unknown) => {
         if (!signal.aborted) throw error;
       });
       if (known === undefined) return;
       // The tasks report a database that is down, and review it before they write.
       const found = known.hasOtherAddress
-        ? await inspect(pipeline, signal).catch((error: unknown) =>
+        ? await inspectDatabase(pipeline, signal).catch((error: unknown) =>
             logger.debug('could not inspect the database', { why: logger.describe(error) }),
           )
         : undefined;
-      const { refusal, warning, mustStandBy } = review(pipeline, known, found ?? undefined);
+      const { refusal, warning, mustStandBy } = reviewTargets(pipeline, known, found ?? undefined);
       if (refusal !== undefined) throw new FatalError(refusal);
       if (!mustStandBy) return;
       this.#warnOnce(warning);
-      this.#warnOnce(STANDING_BY);
+      this.#warnOnce(STANDBY_MESSAGE);
       onStandBy();
-      await this.pause(signal);
+      await this.randomBackoff(signal);
     }
   }
 
   /** Waits for a random time, so that two workers that have met do not join together again. */
-  async pause(signal: AbortSignal | undefined): Promise<void> {
+  async randomBackoff(signal: AbortSignal | undefined): Promise<void> {
     await sleep(2 * STAND_BY_POLL_MS * Math.random(), undefined, { signal }).catch(() => undefined);
   }
 
@@ -90,16 +96,16 @@ export class TargetGuard {
   async #verify(): Promise<void> {
     const [pipeline, { signal }] = [this.#pipeline, this.#closing];
     for (let proposals = 0; proposals < PROPOSALS_MAX; proposals++) {
-      const known = await lookUp(this.#relevo, pipeline, signal);
-      const found = await inspect(pipeline, signal);
-      const { refusal, warning, mustStandBy, isReplaced, lacksOffsets } = review(
+      const known = await readPipelineState(this.#relevo, pipeline, signal);
+      const found = await inspectDatabase(pipeline, signal);
+      const { refusal, warning, mustStandBy, isReplaced, lacksOffsets } = reviewTargets(
         pipeline,
         known,
         found,
       );
-      if (mustStandBy) throw new RivalError(STANDING_BY);
+      if (mustStandBy) throw new ConflictingWorkerError(STANDBY_MESSAGE);
       if (refusal !== undefined) throw new FatalError(refusal);
-      if (known.isHidden) this.#warnOnce(hiddenWarning(pipeline));
+      if (known.isHidden) this.#warnOnce(unreadableStatusWarning(pipeline));
       const { binding } = known;
       const keepsTargets = binding !== undefined && this.#hasPassed && !isReplaced;
       if (!keepsTargets) this.#warnOnce(warning);

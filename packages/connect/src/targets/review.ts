@@ -14,11 +14,11 @@ import { RelevoError } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
 import { GROUP_SUFFIX, POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
 import type { Pipeline } from '../pipeline/pipeline.ts';
-import { unlessMissing } from '../status.ts';
+import { undefinedIfNotFound } from '../status.ts';
 import { readBinding } from './binding.ts';
-import type { Binding } from './binding.ts';
+import type { TargetBinding } from './binding.ts';
 import { databaseOf, targetsOf } from './pipeline-targets.ts';
-import { digest, isExact } from './targets.ts';
+import { shortDigest, isExactTarget } from './targets.ts';
 import type { DatabaseState, Target } from './targets.ts';
 
 /** Matches the id of a worker, whose parts `memberName` writes. The workers of earlier releases do not match. */
@@ -26,8 +26,8 @@ const MEMBER = /^worker-\d+\.(\w+)\.(\w+)-/;
 const DIGEST_LENGTH = 8;
 
 /** What the cluster knows about a pipeline. */
-export interface Known {
-  readonly binding: Binding | undefined;
+export interface StoredPipelineState {
+  readonly binding: TargetBinding | undefined;
   /** Set if this user may not read the binding. */
   readonly isHidden: boolean;
   /** Whether a worker has committed a position. */
@@ -38,7 +38,7 @@ export interface Known {
   readonly hasOtherAddress: boolean;
 }
 
-export interface Review {
+export interface TargetReview {
   /** Why the pipeline must not run, and what the user can do. */
   readonly refusal: string | undefined;
   readonly warning: string | undefined;
@@ -50,10 +50,10 @@ export interface Review {
   readonly lacksOffsets: boolean;
 }
 
-export const STANDING_BY =
+export const STANDBY_MESSAGE =
   'another worker of this name writes elsewhere, so this one stands by until that one stops; if this file is a copy, give it another "name"';
 
-export const hiddenWarning = ({ id }: Pipeline): string =>
+export const unreadableStatusWarning = ({ id }: Pipeline): string =>
   `an edited table or topic would go unnoticed, because this user may not read "${id + STATUS_SUFFIX}"`;
 
 /**
@@ -65,11 +65,11 @@ export const memberName = (pipeline: Pipeline, startMs: number): string =>
   [`worker-${startMs}`, ...fingerprintsOf(pipeline)].join('.');
 
 /** Call it before inspecting the database. Otherwise the database could seem to lack offsets that were just stored. */
-export async function lookUp(
+export async function readPipelineState(
   relevo: Relevo,
   pipeline: Pipeline,
   signal: AbortSignal,
-): Promise<Known> {
+): Promise<StoredPipelineState> {
   const { admin } = relevo;
   let isHidden = false;
   const binding = await readBinding(relevo, pipeline.id, signal).catch((error: unknown) => {
@@ -79,7 +79,7 @@ export async function lookUp(
   });
   const group = await admin
     .describeGroup(pipeline.id + GROUP_SUFFIX, { signal })
-    .catch(unlessMissing);
+    .catch(undefinedIfNotFound);
   const workers = (group?.members ?? [])
     .filter(({ isDisconnected }) => !isDisconnected)
     .map(({ memberId }) => MEMBER.exec(memberId))
@@ -91,7 +91,7 @@ export async function lookUp(
       ? group?.partitions.filter(({ metadata }) => metadata !== '')
       : await admin
           .listOffsets({ topic: pipeline.id + POSITIONS_SUFFIX, signal })
-          .catch(unlessMissing);
+          .catch(undefinedIfNotFound);
   return {
     binding,
     isHidden,
@@ -101,7 +101,7 @@ export async function lookUp(
   };
 }
 
-export const inspect = async (
+export const inspectDatabase = async (
   pipeline: Pipeline,
   signal: AbortSignal,
 ): Promise<DatabaseState | undefined> =>
@@ -110,7 +110,11 @@ export const inspect = async (
     : undefined;
 
 /** Without `found`, a sink's database is left out of the comparison. */
-export function review(pipeline: Pipeline, known: Known, found?: DatabaseState): Review {
+export function reviewTargets(
+  pipeline: Pipeline,
+  known: StoredPipelineState,
+  found?: DatabaseState,
+): TargetReview {
   const { binding, hasPosition, hasRival, hasOtherAddress } = known;
   const targets = targetsOf(pipeline);
   const { replaced, changed } = compare(binding?.targets ?? targets, targets);
@@ -130,7 +134,7 @@ export function review(pipeline: Pipeline, known: Known, found?: DatabaseState):
   const outcome = { refusal: undefined, warning: undefined, mustStandBy, isReplaced, lacksOffsets };
   if (!hasPosition && !hasOffsets && !mustStandBy) return outcome;
   // The token names one change of one binding, so it can stay in the file without accepting the next.
-  const token = `c${digest(JSON.stringify([binding?.id, targets]), DIGEST_LENGTH)}`;
+  const token = `c${shortDigest(JSON.stringify([binding?.id, targets]), DIGEST_LENGTH)}`;
   if (isReplaced && pipeline.acceptChange !== token)
     return { ...outcome, refusal: refusalOf(pipeline, replaced, token) };
   const all = [...replaced, ...changed].join('; ');
@@ -152,7 +156,7 @@ function compare(
       );
     const [removed, added] = [only(before, after), only(after, before)];
     if (removed.length > 0 && added.length > 0)
-      differences[added.some(isExact) ? 'replaced' : 'changed'].push(
+      differences[added.some(isExactTarget) ? 'replaced' : 'changed'].push(
         `it ${role} ${textOf(added)} in place of ${textOf(removed)}`,
       );
     else if (added.length > 0) differences.changed.push(`it also ${role} ${textOf(added)}`);
@@ -181,7 +185,7 @@ function fingerprintsOf(pipeline: Pipeline): [written: string, address: string] 
     ({ role, kind }) => role === 'writes' && kind !== 'setting',
   );
   return [
-    digest(textOf(written), DIGEST_LENGTH),
-    digest(databaseOf(pipeline)?.address ?? '', DIGEST_LENGTH),
+    shortDigest(textOf(written), DIGEST_LENGTH),
+    shortDigest(databaseOf(pipeline)?.address ?? '', DIGEST_LENGTH),
   ];
 }

@@ -25,7 +25,7 @@ export interface DatabaseState {
 }
 
 /** The extra members of the connectors that come with Relevo. */
-export interface Targeted {
+export interface ConnectorWithTargets {
   readonly targets: readonly Target[];
   /** Only for a sink that stores its offsets in a database. */
   readonly database?: {
@@ -46,14 +46,14 @@ export interface ResetPlan {
   readonly execute: () => Promise<void>;
 }
 
-export const named = (
+export const namedTargets = (
   role: Target['role'],
   kind: Target['kind'],
   names: readonly string[],
 ): Target[] => names.map((name) => ({ role, kind, name }));
 
 /** Whether another name surely means other data. Another URL or path may lead to the same place. */
-export const isExact = ({ kind }: Target): boolean =>
+export const isExactTarget = ({ kind }: Target): boolean =>
   kind === 'table' || kind === 'collection' || kind === 'topic';
 
 /** Names a custom connector's settings, without their values. `redact` hides the known secrets, so a new password is no change. */
@@ -61,7 +61,7 @@ export const settingDigestsOf = (
   settings: Readonly<Record<string, unknown>>,
   redact: (text: string) => string,
 ): string[] =>
-  Object.entries(settings).map(([name, value]) => `${name} #${digest(redact(textOf(value)))}`);
+  Object.entries(settings).map(([name, value]) => `${name} #${shortDigest(redact(textOf(value)))}`);
 
 /** A program may pass functions and live objects as settings. They do not count. */
 function textOf(value: unknown): string {
@@ -71,14 +71,14 @@ function textOf(value: unknown): string {
 }
 
 /** Names a URL without its login. Its path and query may hold a token, so only their digest is kept. */
-export function urlName(url: string): string {
+export function urlWithoutLogin(url: string): string {
   const { origin, pathname, search } = new URL(url);
-  return `${origin}/… #${digest(pathname + search)}`;
+  return `${origin}/… #${shortDigest(pathname + search)}`;
 }
 
 /** A database's URL without its login and parameters. */
-export const addressOf = (url: string): string => url.replace(/^.*(@|:\/\/)|\?.*/g, '');
+export const databaseAddressOf = (url: string): string => url.replace(/^.*(@|:\/\/)|\?.*/g, '');
 
 /** By default, a digest is long enough to show an edit, and too short to confirm a guessed secret. */
-export const digest = (text: string, length = 4): string =>
+export const shortDigest = (text: string, length = 4): string =>
   createHash('sha256').update(text).digest('hex').slice(0, length);

@@ -1,13 +1,17 @@
 /** Commits the records and offsets of a worker's tasks. Commits requested during a transaction share the next one. */
-import type { PreparedRecord, Progress, TransactionalMember } from '@relevo/client/internal';
+import type {
+  PreparedRecord,
+  CommittableOffset,
+  TransactionalMember,
+} from '@relevo/client/internal';
 import { FatalError } from '../errors.ts';
 
 interface Commit {
-  readonly progress: Progress;
+  readonly progress: CommittableOffset;
   readonly records: readonly PreparedRecord[];
 }
 
-export class Committer {
+export class TransactionalCommitter {
   readonly #member: TransactionalMember;
   #last: Promise<unknown> = Promise.resolve();
   #next: { readonly commits: Commit[]; readonly done: Promise<readonly Commit[]> } | undefined;
@@ -17,7 +21,10 @@ export class Committer {
   }
 
   /** Commits records and an offset atomically. If this rejects, the commit may still have succeeded. */
-  async commit(progress: Progress, records: readonly PreparedRecord[] = []): Promise<void> {
+  async commit(
+    progress: CommittableOffset,
+    records: readonly PreparedRecord[] = [],
+  ): Promise<void> {
     const commit = { progress, records };
     if (!(await this.#join([commit])).includes(commit))
       throw new Error('Relevo has not confirmed a commit');

@@ -5,7 +5,7 @@ import type { Change } from '../changes.ts';
 import type { SinkRecord } from '../connector.ts';
 import { RefusedError } from '../errors.ts';
 import type { SinkPipeline } from '../pipeline/pipeline.ts';
-import { rangesOf, readRange } from '../read-topic.ts';
+import { partitionRangesOf, readRange } from '../read-topic.ts';
 import { isTableSink } from '../table-sink.ts';
 import { bufferOf } from '../values.ts';
 import { decodedWherePossible, decoderFor } from './schemas.ts';
@@ -17,21 +17,21 @@ const FILE_KEY = /^([\w.-]+):(?:\/(?!\/)|[A-Za-z]:\\)/;
 const ROWS_FILE = /\.(jsonl?|ndjson|csv|tsv|log)$/i;
 const OPENING_BRACE = 0x7b;
 
-export interface Converted<Row = unknown> {
+export interface ConvertedRecord<Row = unknown> {
   readonly record: SinkRecord;
   readonly row: Row;
   /** Whether this is the tombstone after a Debezium delete event for the same key, and so need not be written. */
   readonly isRepeat?: boolean;
 }
 
-export class Converter {
+export class RecordConverter {
   readonly #relevo: Relevo;
   readonly #pipeline: SinkPipeline;
   readonly #signal: AbortSignal;
   readonly #isTable: boolean;
   readonly #task: Task | undefined;
   readonly #transformer: Transformer | undefined;
-  #previous: Converted<Change> | undefined;
+  #previous: ConvertedRecord<Change> | undefined;
 
   constructor(relevo: Relevo, pipeline: SinkPipeline, signal: AbortSignal, task?: Task) {
     this.#task = task;
@@ -42,14 +42,15 @@ export class Converter {
     this.#isTable = isTableSink(pipeline.connector);
   }
 
-  readonly isChange = (_each: Converted): _each is Converted<Change> => this.#isTable;
+  readonly isChange = (_each: ConvertedRecord): _each is ConvertedRecord<Change> => this.#isTable;
 
-  readonly isTruncation = (each: Converted): boolean => this.isChange(each) && each.row.op === 't';
+  readonly isTruncation = (each: ConvertedRecord): boolean =>
+    this.isChange(each) && each.row.op === 't';
 
   async convert(
     records: readonly SinkRecord[],
     onRefused: (record: SinkRecord, error: unknown) => void,
-  ): Promise<Converted[]> {
+  ): Promise<ConvertedRecord[]> {
     return (await this.convertUntil(Infinity, records, onRefused)).rows;
   }
 
@@ -58,13 +59,13 @@ export class Converter {
     endMs: number,
     records: readonly SinkRecord[],
     onRefused: (record: SinkRecord, error: unknown) => void,
-  ): Promise<{ rows: Converted[]; rest: SinkRecord[] }> {
+  ): Promise<{ rows: ConvertedRecord[]; rest: SinkRecord[] }> {
     const [{ connector }, transformer] = [this.#pipeline, this.#transformer];
     const decode = await decoderFor(this.#relevo.admin, this.#pipeline, records);
     const inputs = records.map(decode);
     const valid = inputs.filter((each): each is SinkRecord => !(each instanceof RefusedError));
     const fileKeys = this.#isTable ? await this.#fileKeys(valid) : new Set();
-    const converted: Converted[] = [];
+    const converted: ConvertedRecord[] = [];
     for (const [at, record] of records.entries()) {
       if (transformer !== undefined && at > 0 && performance.now() >= endMs)
         return { rows: converted, rest: records.slice(at) };
@@ -94,14 +95,14 @@ export class Converter {
 
   /** Whether the record gets past the transform, and is not refused. */
   async keeps(record: SinkRecord): Promise<boolean> {
-    const apart = new Converter(this.#relevo, this.#pipeline, this.#signal, this.#task);
+    const apart = new RecordConverter(this.#relevo, this.#pipeline, this.#signal, this.#task);
     return (await apart.convert([record], () => undefined)).length > 0;
   }
 
   /** If the first record read is a tombstone, reads the record before it, which may be its Debezium delete event. */
-  async lookBehind({ topic, partition, offset, value }: SinkRecord): Promise<void> {
+  async readRecordBeforeTombstone({ topic, partition, offset, value }: SinkRecord): Promise<void> {
     if (!this.#isTable || value !== null || this.#previous !== undefined) return;
-    const range = (await rangesOf(this.#relevo, topic)).find(
+    const range = (await partitionRangesOf(this.#relevo, topic)).find(
       (each) => each.partition === partition,
     );
     if (range === undefined || range.from >= offset) return;
@@ -112,7 +113,7 @@ export class Converter {
   }
 
   /** Replaces a tombstone with the Debezium delete event just before it, if both have the same key. */
-  #withDeletion(each: Converted<Change>): Converted<Change> {
+  #withDeletion(each: ConvertedRecord<Change>): ConvertedRecord<Change> {
     const [previous, { record }] = [this.#previous, each.row];
     this.#previous = each;
     const isRepeat =

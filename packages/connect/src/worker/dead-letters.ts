@@ -5,7 +5,7 @@ import { FatalError, isFatal } from '../errors.ts';
 import type { Pipeline } from '../pipeline/pipeline.ts';
 
 /** The prefix of a dead letter's headers. Consumers' dead letters use the same one. */
-export const HEADER_PREFIX = 'dead-letter.';
+export const DEAD_LETTER_HEADER_PREFIX = 'dead-letter.';
 const ORIGIN = ['topic', 'partition', 'offset', 'timestamp'] as const;
 const REASON_LENGTH_MAX = 1_000;
 
@@ -41,6 +41,6 @@ export function deadLetterOf(
   const { key = null, value, headers = [] } = record;
   const origin = isRead ? ORIGIN.map((name) => [name, String(record[name])] as const) : [];
   const facts = [...origin, ['pipeline', id], ['error', reason]] as const;
-  const added = facts.map(([name, fact]) => [HEADER_PREFIX + name, fact] as const);
+  const added = facts.map(([name, fact]) => [DEAD_LETTER_HEADER_PREFIX + name, fact] as const);
   return { topic: deadLetterTopic, key, value, headers: [...headers, ...added] };
 }

@@ -15,7 +15,7 @@ import { RefusedError } from '../errors.ts';
 import { ConflictError } from '../table-sink.ts';
 import type { DeferredStore } from '../table-sink.ts';
 import { bufferOf } from '../values.ts';
-import type { Converted } from './conversion.ts';
+import type { ConvertedRecord } from './conversion.ts';
 
 /** The most records per partition that may wait for a retry after a constraint violation. */
 const RECORDS_MAX = 100_000;
@@ -30,19 +30,19 @@ const SEARCH_MS = 500;
 /** The minimum number of write attempts, even past the deadline: one finds the bad rows, the next writes the rest. */
 const ROUNDS_MIN = 2;
 
-export interface Deferred {
+export interface DeferredRecord {
   readonly id: string;
   readonly size: number;
   readonly record: SinkRecord;
   readonly row: Change;
 }
 
-type Group = readonly Deferred[];
+type Group = readonly DeferredRecord[];
 
 export interface DeferredDeps {
   readonly store: DeferredStore;
   readonly signal: AbortSignal;
-  readonly convert: (records: readonly SinkRecord[]) => Promise<Converted<Change>[]>;
+  readonly convert: (records: readonly SinkRecord[]) => Promise<ConvertedRecord<Change>[]>;
   readonly refuse: (record: SinkRecord, error: unknown) => Promise<void>;
 }
 
@@ -50,7 +50,7 @@ export interface DeferredDeps {
  * After a failover or restore, moves a partition's records that await a retry from the old topic
  * id's store to the new one's. Drops those at or after `offset`, where the sink resumes reading.
  */
-export async function moveDeferred(
+export async function moveDeferredRecords(
   { from, to }: Readonly<Record<'from' | 'to', DeferredStore>>,
   { partition, offset }: Pick<SinkRecord, 'partition' | 'offset'>,
 ): Promise<void> {
@@ -68,16 +68,16 @@ export class DeferredRecords {
   readonly #partition: number;
   readonly #deps: DeferredDeps;
   /** A cache of the stored deferred records, by id. It may include some that another worker has since applied. */
-  readonly #known = new Map<string, Deferred>();
+  readonly #known = new Map<string, DeferredRecord>();
   /** The records that were set aside because their batch violated a constraint, and were not yet tried on their own. */
-  readonly #untried = new WeakSet<Deferred>();
+  readonly #untried = new WeakSet<DeferredRecord>();
 
   constructor(partition: number, deps: DeferredDeps) {
     this.#partition = partition;
     this.#deps = deps;
   }
 
-  get own(): Deferred[] {
+  get own(): DeferredRecord[] {
     return [...this.#known.values()].filter(({ record }) => record.partition === this.#partition);
   }
 
@@ -93,7 +93,7 @@ export class DeferredRecords {
     }
   }
 
-  async write(batch: readonly Converted<Change>[], nextOffset: number): Promise<void> {
+  async write(batch: readonly ConvertedRecord<Change>[], nextOffset: number): Promise<void> {
     const { store } = this.#deps;
     const { own } = this;
     const keys = own.length === 0 ? [] : await store.identify(rowsOf([...batch, ...own]));
@@ -129,7 +129,7 @@ export class DeferredRecords {
   }
 
   /** Makes a last attempt to write each record on its own, and applies `onError` to those that are still refused. */
-  async giveUp(records: readonly Deferred[]): Promise<void> {
+  async giveUp(records: readonly DeferredRecord[]): Promise<void> {
     const { store, refuse } = this.#deps;
     for (const { id, record, row } of records.toSorted(byPlace)) {
       const refused = await store.apply([{ ids: [id], rows: [row] }], { vacate: false });
@@ -142,7 +142,7 @@ export class DeferredRecords {
     }
   }
 
-  #hasUntried(records: readonly Deferred[]): boolean {
+  #hasUntried(records: readonly DeferredRecord[]): boolean {
     return records.some((each) => this.#untried.has(each));
   }
 
@@ -158,10 +158,10 @@ export class DeferredRecords {
   }
 
   async #commit(
-    written: readonly Converted<Change>[],
-    deferred: readonly Converted<Change>[],
+    written: readonly ConvertedRecord<Change>[],
+    deferred: readonly ConvertedRecord<Change>[],
     nextOffset: number,
-  ): Promise<Deferred[]> {
+  ): Promise<DeferredRecord[]> {
     if (deferred.length > 0 && this.#holds(1))
       throw new RefusedError(
         `it cannot wait for other rows, because ${this.own.length} records of its partition already do; drop the target's constraint until the pipeline has caught up`,
@@ -177,9 +177,9 @@ export class DeferredRecords {
     return added;
   }
 
-  async #grouped(records: readonly Deferred[]): Promise<Group[]> {
+  async #grouped(records: readonly DeferredRecord[]): Promise<Group[]> {
     const sorted = records.toSorted(byPlace);
-    const groups = new Map<unknown, Deferred[]>();
+    const groups = new Map<unknown, DeferredRecord[]>();
     for (const [at, key] of (await this.#deps.store.identify(rowsOf(sorted))).entries()) {
       if (!groups.has(key)) groups.set(key, []);
       groups.get(key)?.push(defined(sorted[at], 'the record of a key'));
@@ -230,9 +230,10 @@ export class DeferredRecords {
   }
 }
 
-const rowsOf = (records: readonly Converted<Change>[]): Change[] => records.map(({ row }) => row);
+const rowsOf = (records: readonly ConvertedRecord<Change>[]): Change[] =>
+  records.map(({ row }) => row);
 
-const byPlace = ({ record: a }: Deferred, { record: b }: Deferred): number =>
+const byPlace = ({ record: a }: DeferredRecord, { record: b }: DeferredRecord): number =>
   a.partition - b.partition || a.offset - b.offset;
 
 /** A record that awaits a retry is stored as this JSON line, followed by its value. Bytes are in base64. */

@@ -7,7 +7,7 @@ import { FatalError } from '../errors.ts';
 import type { Pipeline, SourcePipeline } from '../pipeline/pipeline.ts';
 
 /** Stops the pipeline after an unsafe failover or restore, unless the user has accepted it with `acceptFork`. */
-export function requireAccepted(
+export function requireForkAccepted(
   { acceptFork = [], logger }: Pipeline,
   { id }: Timeline,
   { problem, outcome }: Readonly<Record<'problem' | 'outcome', string>>,
@@ -47,7 +47,7 @@ export async function checkSourceTimeline(
   } else if (
     [...forks, ...outputForks.slice(-forks.length)].some(({ isConsistent }) => !isConsistent)
   )
-    requireAccepted(pipeline, timeline, {
+    requireForkAccepted(pipeline, timeline, {
       problem: `"${topic}" and its records were not failed over or restored at one moment, so records may be missing or come twice. "relevo connect reset" copies everything again`,
       outcome: 'go on from these positions',
     });

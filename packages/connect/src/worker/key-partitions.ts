@@ -9,9 +9,9 @@
 import type { Admin } from '@relevo/client';
 import type { SinkRecord } from '../connector.ts';
 import type { SourcePipeline } from '../pipeline/pipeline.ts';
-import { unlessMissing } from '../status.ts';
+import { undefinedIfNotFound } from '../status.ts';
 import { bufferOf } from '../values.ts';
-import { shapeOf } from './topics.ts';
+import { topicShapeOf } from './topics.ts';
 import type { TopicShape } from './topics.ts';
 
 const HEADER = 'key-partitions';
@@ -19,7 +19,7 @@ const HEADER = 'key-partitions';
 /** For each topic, its id and the count of partitions that its keys use. */
 type Counts = Map<string, readonly [topicId: string | undefined, count: number]>;
 
-export class KeyPartitions {
+export class KeyPartitionCounts {
   /** Whether a count has changed since `takeHeaders`. */
   hasChanged = false;
   readonly #pipeline: SourcePipeline;
@@ -45,9 +45,10 @@ export class KeyPartitions {
     const { name, topic: own } = this.#pipeline;
     for (const { topic } of await this.#admin.listTopics()) {
       const isOwn = own === undefined ? `${topic}.`.startsWith(`${name}.`) : topic === own;
-      const described = isOwn && (await this.#admin.describeTopic(topic).catch(unlessMissing));
+      const described =
+        isOwn && (await this.#admin.describeTopic(topic).catch(undefinedIfNotFound));
       if (!described) continue;
-      const { ids, partitions } = shapeOf(described);
+      const { ids, partitions } = topicShapeOf(described);
       this.#set(topic, ids, partitions);
     }
   }
@@ -86,7 +87,7 @@ export class KeyPartitions {
     if (missingBrokers.length > 0)
       throw new Error(`${waiting}, but broker ${missingBrokers.join(', ')} does not answer`);
     for (const { group } of groups.filter(({ type }) => type !== 'share')) {
-      const described = await this.#admin.describeGroup(group).catch(unlessMissing);
+      const described = await this.#admin.describeGroup(group).catch(undefinedIfNotFound);
       const isBehind = described?.partitions.some(
         (each) => each.topic === topic && (each.lag ?? each.maxLag) !== 0,
       );

@@ -8,10 +8,10 @@ import type { RecordPart } from '@relevo/schema/framing';
 import {
   WriterSchemas,
   encoderOf,
-  unlessNotFound,
+  undefinedIfNotFound,
   withoutIdHeader,
 } from '@relevo/schema/json-records';
-import type { Encode } from '@relevo/schema/json-records';
+import type { SchemaEncoder } from '@relevo/schema/json-records';
 import { PayloadError } from '@relevo/schema/schema';
 import type { SinkRecord, SourceRecord } from '../connector.ts';
 import { FatalError, RefusedError } from '../errors.ts';
@@ -67,7 +67,7 @@ export async function decodedWherePossible(
 }
 
 type Encodable = Required<Pick<SourceRecord, 'topic' | 'key' | 'value' | 'headers'>>;
-type Encoders = readonly (readonly [RecordPart, Encode])[];
+type Encoders = readonly (readonly [RecordPart, SchemaEncoder])[];
 
 export class SourceEncoder {
   readonly #pipeline: SourcePipeline;
@@ -101,7 +101,7 @@ export class SourceEncoder {
         topic,
         part,
         choice,
-      ).catch(unlessNotFound);
+      ).catch(undefinedIfNotFound);
       if (encode === undefined)
         throw new FatalError(
           `the schema "${choice || `${topic}-${part}`}" for the ${part}s of "${topic}" does not exist; add it with "relevo schema register"`,

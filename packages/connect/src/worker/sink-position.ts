@@ -12,16 +12,16 @@
 import { createHash } from 'node:crypto';
 import { partitionName } from '@relevo/base/ids';
 import type { Admin } from '@relevo/client';
-import { checkPosition, idsOf } from '@relevo/domain/timeline';
+import { checkPosition, timelineIdsOf } from '@relevo/domain/timeline';
 import type { TopicHistory } from '@relevo/domain/timeline';
 import type { SinkPartition, SinkWriter } from '../connector.ts';
 import { FatalError } from '../errors.ts';
 import type { SinkPipeline } from '../pipeline/pipeline.ts';
-import { unlessMissing } from '../status.ts';
+import { undefinedIfNotFound } from '../status.ts';
 import { isTableSink } from '../table-sink.ts';
 import type { TableWriter } from '../table-sink.ts';
-import { moveDeferred } from './deferred-records.ts';
-import { requireAccepted } from './forks.ts';
+import { moveDeferredRecords } from './deferred-records.ts';
+import { requireForkAccepted } from './forks.ts';
 import type { Task } from './task.ts';
 
 /**
@@ -39,7 +39,7 @@ interface Deps {
 type Writer = SinkWriter & Pick<TableWriter, 'deferred'>;
 
 /** Works out the topic id, offset and checkpoint to pass to the sink's `open`, also after a failover or restore. */
-export async function findPosition(deps: Deps, signal: AbortSignal): Promise<SinkPartition> {
+export async function findSinkPosition(deps: Deps, signal: AbortSignal): Promise<SinkPartition> {
   const owned = deps.task.partition;
   const { topic, topicId, partition, offset } = owned.progress('').offset;
   const history = await deps.admin.describeTopic(topic, { signal });
@@ -49,19 +49,19 @@ export async function findPosition(deps: Deps, signal: AbortSignal): Promise<Sin
     ancestors.find(({ ends }) => at < (ends[partition] ?? 0))?.id ?? id;
   const [, committedId, checkpoint = ''] = /^(\S{22}) (.*)/s.exec(owned.metadata ?? '') ?? [];
   const from = { topic, topicId: id, timelineAt, partition, offset, checkpoint, signal };
-  const ids = idsOf(history);
+  const ids = timelineIdsOf(history);
   if (committedId !== undefined && !ids.includes(committedId)) {
     // The offset was committed for another topic of the same name. Before metadata.version 17,
     // offsets could survive if their topic was deleted and recreated at once.
     if (ids.length > 1)
-      requireAccepted(deps.pipeline, history.timeline, {
+      requireForkAccepted(deps.pipeline, history.timeline, {
         problem: `its offset ${offset} in ${partitionName(topic, partition)} is from the timeline ${committedId}, which the topic does not know`,
         outcome: 'copy the partition again from its start',
       });
     return { ...from, offset: 0, checkpoint: '' };
   }
   if (committedId === id || ids.length === 1) return from;
-  return { ...from, offset: await new TakeOver(from, history, deps).run(committedId) };
+  return { ...from, offset: await new SinkFailover(from, history, deps).run(committedId) };
 }
 
 /** Throws if a promoted or restored copy of the topic has since taken over writing to the target. */
@@ -72,7 +72,7 @@ export function requireUnsealed(writer: SinkWriter, { topic, partition }: SinkPa
   );
 }
 
-class TakeOver {
+class SinkFailover {
   readonly #from: SinkPartition;
   readonly #history: TopicHistory;
   readonly #deps: Deps;
@@ -90,7 +90,7 @@ class TakeOver {
     let { offset } = this.#from;
     try {
       for (const id of await this.#earlierIds(committedId)) {
-        const reached = await this.#reachedOn(id, id === committedId);
+        const reached = await this.#offsetUnderTopicId(id, id === committedId);
         if (reached !== undefined) await this.#commit(id, (offset = reached));
       }
       await this.#handOver(offset);
@@ -103,7 +103,7 @@ class TakeOver {
 
   async #earlierIds(committedId: string | undefined): Promise<string[]> {
     const { pipeline, task, admin } = this.#deps;
-    const ids = idsOf(this.#history).slice(0, -1);
+    const ids = timelineIdsOf(this.#history).slice(0, -1);
     if (committedId !== undefined) return ids.slice(ids.indexOf(committedId));
     // If `orders` was restored as `orders-2`, both have the same earlier topic ids. If the pipeline
     // reads both, leave out those ids, because the offsets stored under them belong to `orders`.
@@ -112,14 +112,14 @@ class TakeOver {
       (one) => one !== this.#from.topic,
     );
     const described = await Promise.all(
-      others.map((one) => admin.describeTopic(one).catch(unlessMissing)),
+      others.map((one) => admin.describeTopic(one).catch(undefinedIfNotFound)),
     );
-    const taken = new Set(described.flatMap((one) => (one ? idsOf(one) : [])));
+    const taken = new Set(described.flatMap((one) => (one ? timelineIdsOf(one) : [])));
     return ids.filter((id) => !taken.has(id));
   }
 
   /** Returns how far the sink got under `id`, the topic's id before a failover or restore. Undefined if unknown. */
-  async #reachedOn(id: string, isCommitted: boolean): Promise<number | undefined> {
+  async #offsetUnderTopicId(id: string, isCommitted: boolean): Promise<number | undefined> {
     const [from, history, { pipeline }] = [this.#from, this.#history, this.#deps];
     const name = partitionName(from.topic, from.partition);
     const writer = await this.#open({
@@ -127,8 +127,8 @@ class TakeOver {
       ...(!isCommitted && { offset: 0, checkpoint: '' }),
     });
     if (isSealed(writer)) {
-      if (!idsOf(history).some((known) => markOf(known) === writer.offset))
-        requireAccepted(pipeline, history.timeline, {
+      if (!timelineIdsOf(history).some((known) => markOf(known) === writer.offset))
+        requireForkAccepted(pipeline, history.timeline, {
           problem: `another promoted or restored copy of ${name} has written to the target, which may have records that this topic lacks`,
           outcome: `go on at offset ${from.offset}, which may repeat records`,
         });
@@ -144,7 +144,7 @@ class TakeOver {
     const offset = stored ?? from.offset;
     const checked = checkPosition(history, { id, partition: from.partition, offset });
     if (checked.kind !== 'forked') return offset;
-    requireAccepted(pipeline, history.timeline, {
+    requireForkAccepted(pipeline, history.timeline, {
       problem: `the target has got the offsets ${checked.from} to ${offset - 1} of ${name} before a failover or restore, and the topic does not have all of those records any more. Keep or remove them in the target`,
       outcome: `go on with the new records from offset ${checked.resumeAt}`,
     });
@@ -169,7 +169,7 @@ class TakeOver {
     // over.
     if (stored !== offset) return;
     for (const { deferred: from } of earlier)
-      if (from && to) await moveDeferred({ from, to }, { partition, offset });
+      if (from && to) await moveDeferredRecords({ from, to }, { partition, offset });
   }
 
   async #open(changes: Partial<SinkPartition>): Promise<Writer> {

@@ -4,17 +4,17 @@
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Producer, Relevo } from '@relevo/client';
-import type { Progress } from '@relevo/client/internal';
+import type { CommittableOffset } from '@relevo/client/internal';
 import type { SinkPartition, SinkRecord, SinkWriter } from '../connector.ts';
 import { isRefusal } from '../errors.ts';
 import type { SinkPipeline } from '../pipeline/pipeline.ts';
 import { isTableSink } from '../table-sink.ts';
-import { Converter } from './conversion.ts';
-import type { Converted } from './conversion.ts';
+import { RecordConverter } from './conversion.ts';
+import type { ConvertedRecord } from './conversion.ts';
 import { deadLetterOf } from './dead-letters.ts';
 import { TableDelivery } from './table-delivery.ts';
 import type { Task } from './task.ts';
-import { findPosition, requireUnsealed } from './sink-position.ts';
+import { findSinkPosition, requireUnsealed } from './sink-position.ts';
 
 const BATCH_RECORDS = 2_000;
 const BATCH_BYTES = 1024 * 1024;
@@ -25,7 +25,7 @@ const TRANSFORM_SLICE_MS = 1_000;
 interface Target {
   readonly from: SinkPartition;
   readonly writer: SinkWriter;
-  readonly converter: Converter;
+  readonly converter: RecordConverter;
   readonly table?: TableDelivery;
 }
 
@@ -39,7 +39,7 @@ export class SinkTask {
   /** The leader epoch at which we last verified that the topic has not been failed over or restored. */
   #checkedEpoch: number | undefined;
   /** The offset of a commit that has not succeeded. The task stays `retrying` until it has made up for it. */
-  #owedOffset: number | undefined;
+  #uncommittedOffset: number | undefined;
 
   constructor(pipeline: SinkPipeline, task: Task, producer: Producer, relevo: Relevo) {
     this.#relevo = relevo;
@@ -52,7 +52,7 @@ export class SinkTask {
     const owned = this.#task.partition;
     const committed = owned.progress('').offset.offset;
     const deps = { pipeline: this.#pipeline, task: this.#task, admin: this.#relevo.admin };
-    const from = await findPosition(deps, signal);
+    const from = await findSinkPosition(deps, signal);
     const { offset } = from;
     const { activity } = this.#task;
     this.#checkedEpoch = undefined;
@@ -71,7 +71,7 @@ export class SinkTask {
         isMoved = mayReopen && (await target.table?.isMoved()) === true;
         if (!isMoved) throw error;
       } finally {
-        this.#task.isCommitPutOff = false;
+        this.#task.isCommitDeferred = false;
         activity.unfinished.length = 0;
         await activity.track('close', undefined, target.writer.close?.()).catch(() => undefined);
       }
@@ -81,7 +81,8 @@ export class SinkTask {
   async #open(from: SinkPartition): Promise<Target> {
     const [relevo, pipeline, task] = [this.#relevo, this.#pipeline, this.#task];
     const { connector } = pipeline;
-    const newConverter = (): Converter => new Converter(relevo, pipeline, from.signal, task);
+    const newConverter = (): RecordConverter =>
+      new RecordConverter(relevo, pipeline, from.signal, task);
     const converter = newConverter();
     if (!isTableSink(connector)) return { from, converter, writer: await connector.open(from) };
     const writer = await connector.open(from);
@@ -108,8 +109,8 @@ export class SinkTask {
     const commit = async (): Promise<void> => {
       const { offset } = written.offset;
       if (offset !== committed.offset && !signal.aborted) await this.#commit(target, written);
-      if (this.#owedOffset !== undefined && offset >= this.#owedOffset)
-        this.#owedOffset = undefined;
+      if (this.#uncommittedOffset !== undefined && offset >= this.#uncommittedOffset)
+        this.#uncommittedOffset = undefined;
       committed = { offset, atMs: performance.now() };
     };
     while (!finishing.aborted) {
@@ -135,22 +136,22 @@ export class SinkTask {
         if (taken.length === 0) activity.unfinished.length = 0;
         await nextTurn();
       }
-      const isOwed = written.offset.offset >= (this.#owedOffset ?? Infinity);
+      const isOwed = written.offset.offset >= (this.#uncommittedOffset ?? Infinity);
       if (isOwed || (writer.isDue?.() ?? performance.now() - committed.atMs >= COMMIT_INTERVAL_MS))
         await commit();
-      task.isCommitPutOff =
+      task.isCommitDeferred =
         writer.isDue !== undefined && written.offset.offset !== committed.offset;
       if (table !== undefined) await activity.track('write', undefined, table.poll());
-      if (isCaughtUp && this.#owedOffset === undefined) report.state = 'running';
+      if (isCaughtUp && this.#uncommittedOffset === undefined) report.state = 'running';
       const deferred = table?.deferredCount ? `, ${table.deferredCount} deferred` : '';
       report.position = `offset ${committed.offset ?? written.offset.offset}${deferred}`;
     }
     await commit();
   }
 
-  async #commit({ from, writer }: Target, written: Progress): Promise<void> {
+  async #commit({ from, writer }: Target, written: CommittableOffset): Promise<void> {
     const { activity, deps } = this.#task;
-    this.#owedOffset = written.offset.offset;
+    this.#uncommittedOffset = written.offset.offset;
     const checkpoint = (await activity.track('checkpoint', undefined, writer.checkpoint?.())) ?? '';
     const metadata = `${from.topicId} ${checkpoint}`;
     const progress = { ...written, offset: { ...written.offset, metadata } };
@@ -180,12 +181,12 @@ export class SinkTask {
   async #deliver(
     target: Target,
     records: readonly SinkRecord[],
-    { offset: nextOffset, leaderEpoch = -1 }: Progress['offset'],
+    { offset: nextOffset, leaderEpoch = -1 }: CommittableOffset['offset'],
   ): Promise<SinkRecord[]> {
     const { from, converter, table } = target;
     if (leaderEpoch !== this.#checkedEpoch) await this.#checkTimeline(from);
     this.#checkedEpoch = leaderEpoch;
-    if (records[0] !== undefined) await converter.lookBehind(records[0]);
+    if (records[0] !== undefined) await converter.readRecordBeforeTombstone(records[0]);
     const { rows, rest } = await this.#convert(converter, records, TRANSFORM_SLICE_MS);
     let start = 0;
     for (const [at, each] of rows.entries()) {
@@ -207,10 +208,10 @@ export class SinkTask {
   }
 
   async #convert(
-    converter: Converter,
+    converter: RecordConverter,
     records: readonly SinkRecord[],
     limitMs: number,
-  ): ReturnType<Converter['convertUntil']> {
+  ): ReturnType<RecordConverter['convertUntil']> {
     const refused: [SinkRecord, unknown][] = [];
     const endMs = performance.now() + limitMs;
     const converted = await converter.convertUntil(endMs, records, (...each) => refused.push(each));
@@ -218,7 +219,11 @@ export class SinkTask {
     return converted;
   }
 
-  async #write(target: Target, rows: readonly Converted[], nextOffset: number): Promise<void> {
+  async #write(
+    target: Target,
+    rows: readonly ConvertedRecord[],
+    nextOffset: number,
+  ): Promise<void> {
     const { writer, converter, table } = target;
     try {
       const writing =

@@ -2,7 +2,7 @@
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { isTopicName } from '@relevo/base/topic-name';
 import type { Admin } from '@relevo/client';
-import { RecordPreparer, checkedRecord, keyedPartition } from '@relevo/client/internal';
+import { RecordPreparer, checkedRecordSize, partitionForKey } from '@relevo/client/internal';
 import type { PreparedRecord } from '@relevo/client/internal';
 import type { SourceRecord } from '../connector.ts';
 import { FatalError, RefusedError } from '../errors.ts';
@@ -10,13 +10,13 @@ import type { SourcePipeline } from '../pipeline/pipeline.ts';
 import type { Data, PipelineRecord } from '../pipeline/user-code.ts';
 import { bufferOf } from '../values.ts';
 import { deadLetterOf } from './dead-letters.ts';
-import type { KeyPartitions } from './key-partitions.ts';
+import type { KeyPartitionCounts } from './key-partitions.ts';
 import { SourceEncoder } from './schemas.ts';
 import { ensureTopic } from './topics.ts';
-import type { TopicRules } from './topics.ts';
+import type { TopicConstraints } from './topics.ts';
 import type { Transformer } from './transformer.ts';
 
-interface OutputTopic extends TopicRules {
+interface OutputTopic extends TopicConstraints {
   /** The count of partitions that keys are spread over. */
   readonly keyPartitions: number;
 }
@@ -24,7 +24,7 @@ interface OutputTopic extends TopicRules {
 const PREPARER = new RecordPreparer<Data, Data>({ nowMs: Date.now }, {});
 
 /** Fills in the defaults of a source's record. Throws if the source has set the record's `error`. */
-export function completed(
+export function withRecordDefaults(
   pipeline: SourcePipeline,
   record: SourceRecord,
   nowMs: number,
@@ -40,13 +40,13 @@ export class SourceOutput {
   readonly #encoder: SourceEncoder;
   readonly #transformer: Transformer | undefined;
   readonly #topics = new Map<string, OutputTopic>();
-  readonly #keys: KeyPartitions;
+  readonly #keys: KeyPartitionCounts;
 
   constructor(
     pipeline: SourcePipeline,
     admin: Admin,
     transformer: Transformer | undefined,
-    keys: KeyPartitions,
+    keys: KeyPartitionCounts,
   ) {
     this.#keys = keys;
     this.#transformer = transformer;
@@ -62,7 +62,7 @@ export class SourceOutput {
     for (const record of records) {
       let prepared: PreparedRecord;
       try {
-        const given = completed(this.#pipeline, record, nowMs);
+        const given = withRecordDefaults(this.#pipeline, record, nowMs);
         const result = transformer === undefined ? given : await transformer.run(given);
         if (result === undefined) continue;
         prepared = PREPARER.prepare(result);
@@ -88,7 +88,7 @@ export class SourceOutput {
         : `${JSON.stringify(prepared.topic)} is not a topic name`;
       const key = partitionKey ?? prepared.key;
       if (rules && key !== null && prepared.partition === undefined)
-        prepared = { ...prepared, partition: keyedPartition(key, rules.keyPartitions) };
+        prepared = { ...prepared, partition: partitionForKey(key, rules.keyPartitions) };
       output.push(problem === undefined ? prepared : this.#deadLetter(record, problem));
     }
     return output;
@@ -105,7 +105,7 @@ export class SourceOutput {
   #deadLetter(record: SourceRecord, error: unknown): PreparedRecord {
     const letter = deadLetterOf(this.#pipeline, record, error);
     try {
-      return checkedRecord(PREPARER.prepare(letter), undefined, BATCH_BYTES_MAX);
+      return checkedRecordSize(PREPARER.prepare(letter), undefined, BATCH_BYTES_MAX);
     } catch {
       const why = this.#pipeline.logger.describe(error);
       throw new FatalError(
@@ -124,10 +124,13 @@ function partitionKeyOf(
   return bufferOf(key ?? '').equals(bufferOf(transformed.key ?? '')) ? partitionKey : undefined;
 }
 
-function problemOf(record: PreparedRecord, { bytesMax, needsKey }: TopicRules): string | undefined {
+function problemOf(
+  record: PreparedRecord,
+  { bytesMax, needsKey }: TopicConstraints,
+): string | undefined {
   if (needsKey && record.key === null) return `it has no key, but "${record.topic}" is compacted`;
   try {
-    checkedRecord(record, undefined, bytesMax);
+    checkedRecordSize(record, undefined, bytesMax);
     return undefined;
   } catch {
     return `it is larger than the ${bytesMax} bytes that "${record.topic}" takes (max.message.bytes)`;

@@ -7,11 +7,11 @@
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { defined } from '@relevo/base/assert';
 import type { Admin, Relevo } from '@relevo/client';
-import { SLOW_MS, onAbort, roughSize } from '@relevo/client/internal';
+import { SLOW_CALL_MS, onAbort, estimateRecordSize } from '@relevo/client/internal';
 import type { OwnedPartition, PreparedRecord } from '@relevo/client/internal';
 import type { SourceBatch } from '../connector.ts';
 import type { SourcePipeline } from '../pipeline/pipeline.ts';
-import { KeyPartitions } from './key-partitions.ts';
+import { KeyPartitionCounts } from './key-partitions.ts';
 import { SourceOutput } from './source-output.ts';
 import { SourcePositions } from './source-positions.ts';
 import { sourceTopics } from './source-topics.ts';
@@ -33,7 +33,7 @@ interface Pending extends Omit<SourceBatch, 'records'> {
 interface Stored {
   readonly timelineId: string;
   readonly positions: SourcePositions;
-  readonly keys: KeyPartitions;
+  readonly keys: KeyPartitionCounts;
 }
 
 export async function runSource(
@@ -44,7 +44,7 @@ export async function runSource(
   const { admin } = relevo;
   const timelineId = await checkSourceTimeline(pipeline, task.partition, admin);
   const positions = await restore(task, admin);
-  const keys = new KeyPartitions(pipeline, admin, positions.headers);
+  const keys = new KeyPartitionCounts(pipeline, admin, positions.headers);
   const stored = { timelineId, positions, keys };
   const resumed = positions.all();
   if (resumed.size > 0) await keys.adopt();
@@ -74,7 +74,7 @@ export async function runSource(
   // A source that is silent while it is idle has recovered once it stops failing. After several
   // failures that takes longer to believe, because each may have waited for a timeout.
   const isSilent = activity.isOwnConnector && pollIntervalMs === undefined;
-  const quietMs = task.failures > 1 ? SLOW_MS : RECOVERED_MS;
+  const quietMs = task.failures > 1 ? SLOW_CALL_MS : RECOVERED_MS;
   const recovery = isSilent ? setTimeout(recover, quietMs).unref() : undefined;
   const stopListening = onAbort(task.finishing, () => reading.abort());
   const pending: Pending[] = [];
@@ -109,7 +109,7 @@ export async function runSource(
       });
       report.lag = batch.lag ?? report.lag;
       const records = await output.prepare(batch.records);
-      for (const record of records) pendingBytes += roughSize(record);
+      for (const record of records) pendingBytes += estimateRecordSize(record);
       if (pending.push({ ...batch, records }) === 1) schedule();
       // Wait if too much is buffered. Otherwise yield, so a busy source cannot block heartbeats.
       await (pendingBytes >= PENDING_BYTES_MAX ? begun : nextTurn());

@@ -4,7 +4,7 @@ import type { Relevo } from '@relevo/client';
 import type { SourceTopics } from '../connector.ts';
 import type { SourcePipeline } from '../pipeline/pipeline.ts';
 import { readTopic } from '../read-topic.ts';
-import { unlessMissing } from '../status.ts';
+import { undefinedIfNotFound } from '../status.ts';
 import { decodedWherePossible } from './schemas.ts';
 
 const UNCERTAIN =
@@ -19,7 +19,7 @@ export function sourceTopics(
   // the records elsewhere, and a source only needs permission to write.
   const unlessHidden = (error: unknown): undefined => {
     if (!(error instanceof RelevoError) || error.code !== 'TOPIC_AUTHORIZATION_FAILED')
-      return unlessMissing(error);
+      return undefinedIfNotFound(error);
     pipeline.logger.warn(UNCERTAIN, { why: error.message });
     return undefined;
   };

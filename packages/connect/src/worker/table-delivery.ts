@@ -21,11 +21,11 @@ import { describePipeline } from '../status.ts';
 import { ConflictError } from '../table-sink.ts';
 import type { TableOptions, TableWriter } from '../table-sink.ts';
 import { decode } from '../values.ts';
-import type { Converted, Converter } from './conversion.ts';
+import type { ConvertedRecord, RecordConverter } from './conversion.ts';
 import { DeferredRecords } from './deferred-records.ts';
-import type { Deferred, DeferredDeps } from './deferred-records.ts';
+import type { DeferredRecord, DeferredDeps } from './deferred-records.ts';
 import type { Task } from './task.ts';
-import { offsetsAfter, sharedTargetError } from './truncation.ts';
+import { offsetsAfterTruncation, sharedTargetError } from './truncation.ts';
 
 const POLL_MS = 250;
 /** After retrying records that violated a constraint, pause for this many times as long as the retry took. */
@@ -37,7 +37,7 @@ interface Deps extends Pick<DeferredDeps, 'convert' | 'refuse'> {
   readonly relevo: Relevo;
   readonly pipeline: SinkPipeline;
   readonly task: Task;
-  readonly converter: Converter;
+  readonly converter: RecordConverter;
   readonly writer: TableWriter;
 }
 
@@ -80,7 +80,7 @@ export class TableDelivery {
     await this.#deferred?.load();
   }
 
-  async write(batch: readonly Converted<Change>[], nextOffset: number): Promise<void> {
+  async write(batch: readonly ConvertedRecord<Change>[], nextOffset: number): Promise<void> {
     if (this.#deferred !== undefined) await this.#deferred.write(batch, nextOffset);
     else
       await this.#deps.writer.write(
@@ -95,7 +95,7 @@ export class TableDelivery {
     const { onTruncate, hasTablePerTopic, conflictTimeoutMs = 0 } = this.#options;
     if (onTruncate === 'ignore') return;
     if (pipeline.topics.length > 1 && !hasTablePerTopic) throw sharedTargetError(record.topic);
-    const offsets = await offsetsAfter(record, { ...this.#deps, signal: task.finishing });
+    const offsets = await offsetsAfterTruncation(record, { ...this.#deps, signal: task.finishing });
     const endMs = performance.now() + conflictTimeoutMs;
     const unlessOverdue = (error: unknown): false => {
       if (!(error instanceof ConflictError)) throw error;
@@ -132,7 +132,7 @@ export class TableDelivery {
   }
 
   async #retry(deferred: DeferredRecords): Promise<void> {
-    const before = (until: number): Deferred[] =>
+    const before = (until: number): DeferredRecord[] =>
       deferred.own.filter(({ record }) => record.offset < until);
     const wait = this.#wait;
     const isOver = wait !== undefined && (await this.#isOver(wait));

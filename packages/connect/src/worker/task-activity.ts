@@ -6,11 +6,11 @@ import { RelevoError } from '@relevo/client';
 import type { HealthProblem, StallCause } from '@relevo/client';
 import {
   PendingCalls,
-  SLOW_MS,
+  SLOW_CALL_MS,
   errorKind,
-  placeText,
-  slowCall,
-  withWork,
+  recordLocationText,
+  slowCallProblem,
+  withUnfinishedWork,
 } from '@relevo/client/internal';
 import type { Activity } from '@relevo/client/internal';
 import type { Pipeline } from '../pipeline/pipeline.ts';
@@ -120,23 +120,24 @@ export class TaskActivity {
     );
     const problems = failures.map(({ cause, call, offset, kind, sinceMs }): HealthProblem => {
       const place = this.#placeOf(offset);
-      const message = `${placeText(place)}${call ?? 'the task'} keeps failing (${kind})`;
+      const message = `${recordLocationText(place)}${call ?? 'the task'} keeps failing (${kind})`;
       return { cause, message, forMs: nowMs - sinceMs, ...(call && { call }), ...place };
     });
     const overdueMs = nowMs - (this.batchDueMs ?? nowMs);
-    if (overdueMs >= SLOW_MS) problems.push(slowCall(this.#slow('read', undefined), overdueMs));
+    if (overdueMs >= SLOW_CALL_MS)
+      problems.push(slowCallProblem(this.#slow('read', undefined), overdueMs));
     const callMs = nowMs - (this.#transformSinceMs ?? nowMs);
-    if (callMs >= SLOW_MS)
-      problems.push(slowCall(this.#slow('transform', this.#transformOffset), callMs));
+    if (callMs >= SLOW_CALL_MS)
+      problems.push(slowCallProblem(this.#slow('transform', this.#transformOffset), callMs));
     const ages = problems.map(({ forMs = 0 }) => forMs);
     const batch = this.unfinished.find(({ records }) => records > 0);
     if (batch !== undefined) ages.push(nowMs - batch.sinceMs);
     const oldestMs = ages.length > 0 ? Math.max(...ages) : undefined;
-    return this.#calls.addTo(withWork({ state: 'idle', problems }, oldestMs));
+    return this.#calls.addTo(withUnfinishedWork({ state: 'idle', problems }, oldestMs));
   }
 
   /** What to report if a call is slow. Only the user's code counts as hanging, because a restart helps with nothing else. */
-  #slow(call: CallName, offset: number | undefined): Parameters<typeof slowCall>[0] {
+  #slow(call: CallName, offset: number | undefined): Parameters<typeof slowCallProblem>[0] {
     const isOwn = call === 'transform' || this.isOwnConnector;
     const cause = call === 'commit' ? 'unavailable' : isOwn ? 'hanging' : 'external';
     return { call, cause, ...this.#placeOf(offset) };

@@ -6,7 +6,7 @@ import type { Pipeline, PipelineLogger } from '../pipeline/pipeline.ts';
 import type { Task } from './task.ts';
 
 /** `problems` are those of the whole worker, the main one first. */
-export function statusOf(
+export function taskStatusOf(
   { direction, kind, logger }: Pipeline,
   task: Task,
   problems: readonly HealthProblem[],

@@ -9,7 +9,7 @@ import { isFatal } from '../errors.ts';
 import type { Pipeline, PipelineLogger } from '../pipeline/pipeline.ts';
 import type { TargetGuard } from '../targets/guard.ts';
 import { databaseOf } from '../targets/pipeline-targets.ts';
-import type { Committer } from './committer.ts';
+import type { TransactionalCommitter } from './committer.ts';
 import { TaskActivity } from './task-activity.ts';
 
 const RETRY: RetryPolicy = { initialMs: 200, maxMs: 15_000 };
@@ -22,7 +22,7 @@ export const retryDelayMs = (failures: number): number =>
 
 export interface TaskDeps {
   readonly member: TransactionalMember;
-  readonly committer: Committer;
+  readonly committer: TransactionalCommitter;
   readonly guard: TargetGuard;
   readonly logger: PipelineLogger;
 }
@@ -50,7 +50,7 @@ export class Task {
   /** Whether the task was aborted, so that its partition may now belong to another worker. */
   isAborted = false;
   /** Whether the sink has taken records, and wants no commit yet, as for a file that is not full. */
-  isCommitPutOff = false;
+  isCommitDeferred = false;
   readonly #finishing = new AbortController();
   readonly #hasDatabase: boolean;
   #attempt = new AbortController();

@@ -3,7 +3,7 @@ import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { RelevoError } from '@relevo/client';
 import type { Admin, DescribedTopic, TopicConfig } from '@relevo/client';
 import { POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
-import { idsOf } from '@relevo/domain/timeline';
+import { timelineIdsOf } from '@relevo/domain/timeline';
 import type { Pipeline } from '../pipeline/pipeline.ts';
 
 export interface TopicShape {
@@ -12,7 +12,7 @@ export interface TopicShape {
   readonly partitions: number;
 }
 
-export interface TopicRules extends TopicShape {
+export interface TopicConstraints extends TopicShape {
   readonly bytesMax: number;
   readonly needsKey: boolean;
 }
@@ -32,8 +32,8 @@ export async function prepareTopics(admin: Admin, pipeline: Pipeline): Promise<v
       .catch((why: Error) => logger.warn('waiting for a topic', { why: why.message }));
 }
 
-export const shapeOf = (described: DescribedTopic): TopicShape => ({
-  ids: idsOf(described),
+export const topicShapeOf = (described: DescribedTopic): TopicShape => ({
+  ids: timelineIdsOf(described),
   partitions: described.partitions.length,
 });
 
@@ -43,7 +43,7 @@ export async function ensureTopic(
   topic: string,
   partitions: number | undefined,
   config: TopicConfig = { 'max.message.bytes': BATCH_BYTES_MAX },
-): Promise<TopicRules> {
+): Promise<TopicConstraints> {
   const described = await admin.describeTopic(topic).catch(async (error: unknown) => {
     if (!(error instanceof RelevoError) || error.code !== 'UNKNOWN_TOPIC_OR_PARTITION') throw error;
     await admin.createTopic({
@@ -56,7 +56,7 @@ export async function ensureTopic(
   });
   const settings = new Map(described.config.map(({ name, value }) => [name, value]));
   return {
-    ...shapeOf(described),
+    ...topicShapeOf(described),
     bytesMax: Math.min(Number(settings.get('max.message.bytes') ?? Infinity), BATCH_BYTES_MAX),
     needsKey: settings.get('cleanup.policy')?.includes('compact') === true,
   };

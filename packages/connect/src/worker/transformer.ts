@@ -5,13 +5,13 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { BUSY_STATUSES, isFatal } from '../errors.ts';
 import type { Pipeline } from '../pipeline/pipeline.ts';
-import { transformed } from '../pipeline/user-code.ts';
+import { applyTransform } from '../pipeline/user-code.ts';
 import type { Data, PipelineRecord, Transform } from '../pipeline/user-code.ts';
 import { retryDelayMs } from './task.ts';
 import type { TaskActivity } from './task-activity.ts';
 
 type Input = PipelineRecord<Data, Data> & { readonly offset?: number };
-type Output = ReturnType<typeof transformed>;
+type Output = ReturnType<typeof applyTransform>;
 
 /** The codes with which Node.js reports a connection that could not be made, or has broken. */
 const NO_CONNECTION =
@@ -49,7 +49,7 @@ export class Transformer {
   run(record: Input): Output {
     const { transformTimeoutMs, transformAttempts } = this.#pipeline;
     if ((transformTimeoutMs ?? transformAttempts) !== undefined) return this.#retrying(record);
-    return transformed((given) => this.#call(given, record.offset), record);
+    return applyTransform((given) => this.#call(given, record.offset), record);
   }
 
   /** Whether `run` has rejected because of the signal, and not because of the record. */
@@ -63,7 +63,7 @@ export class Transformer {
     try {
       for (let failures = 0, attempts = 0; ; failures++) {
         try {
-          return await transformed((given) => this.#call(given, offset), copyOf(record));
+          return await applyTransform((given) => this.#call(given, offset), copyOf(record));
         } catch (error) {
           const isOutside = isOutage(error);
           if (isFatal(error) || (!isOutside && ++attempts >= transformAttempts)) throw error;

@@ -7,10 +7,10 @@ import type { Relevo } from '@relevo/client';
 import { envelopeOf } from '../changes.ts';
 import type { DeliveredRange, SinkRecord } from '../connector.ts';
 import { FatalError } from '../errors.ts';
-import { rangesOf, readRange } from '../read-topic.ts';
+import { partitionRangesOf, readRange } from '../read-topic.ts';
 import type { PartitionOffsets } from '../table-sink.ts';
 import { decode } from '../values.ts';
-import type { Converter } from './conversion.ts';
+import type { RecordConverter } from './conversion.ts';
 
 const FIRST_STEP_RECORDS = 100;
 
@@ -24,7 +24,7 @@ interface Origin {
 
 interface Deps {
   readonly relevo: Relevo;
-  readonly converter: Converter;
+  readonly converter: RecordConverter;
   readonly signal: AbortSignal;
 }
 
@@ -34,13 +34,16 @@ export const sharedTargetError = (topic: string): FatalError =>
   );
 
 /** Given the record of a truncate event, finds each partition's first offset after that truncation. */
-export async function offsetsAfter(truncation: SinkRecord, deps: Deps): Promise<PartitionOffsets> {
+export async function offsetsAfterTruncation(
+  truncation: SinkRecord,
+  deps: Deps,
+): Promise<PartitionOffsets> {
   const { relevo, signal } = deps;
   const { topic, partition, offset, timestamp } = truncation;
   const [origin] = (await deps.converter.decoded([truncation])).map(originOf);
   const guesses = await relevo.admin.listOffsets({ topic, at: Math.max(0, timestamp), signal });
   const offsets = new Map<number, number>();
-  for (const range of await rangesOf(relevo, topic)) {
+  for (const range of await partitionRangesOf(relevo, topic)) {
     if (origin === undefined && range.partition === partition) continue;
     if (origin === undefined)
       throw new FatalError(

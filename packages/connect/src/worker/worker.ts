@@ -7,22 +7,22 @@ import {
   deferred,
   memberFactoryOf,
   onAbort,
-  partOf,
-  untilAvailable,
-  withWork,
+  partHealthOf,
+  retryUntilAvailable,
+  withUnfinishedWork,
 } from '@relevo/client/internal';
 import type { Activity } from '@relevo/client/internal';
 import { GROUP_SUFFIX, POSITIONS_SUFFIX } from '@relevo/domain/pipeline-status';
 import type { TaskStatus } from '@relevo/domain/pipeline-status';
 import { FatalError, isFatal } from '../errors.ts';
 import type { Pipeline } from '../pipeline/pipeline.ts';
-import { RivalError, TargetGuard } from '../targets/guard.ts';
+import { ConflictingWorkerError, TargetGuard } from '../targets/guard.ts';
 import { memberName } from '../targets/review.ts';
-import { Committer } from './committer.ts';
+import { TransactionalCommitter } from './committer.ts';
 import { SinkTask } from './sink-task.ts';
 import { runSource } from './source-task.ts';
 import { StatusWriter } from './status-writer.ts';
-import { StallLog, statusOf } from './task-status.ts';
+import { StallLog, taskStatusOf } from './task-status.ts';
 import { Task } from './task.ts';
 import type { TaskDeps } from './task.ts';
 import { prepareTopics } from './topics.ts';
@@ -65,19 +65,19 @@ export async function runPipeline(
         'it belongs to another host; run it there, or name this one with --host',
       );
     const waiting = { signal: options.signal, logger: pipeline.logger };
-    await untilAvailable(relevo, waiting, () => prepareTopics(relevo.admin, pipeline));
+    await retryUntilAvailable(relevo, waiting, () => prepareTopics(relevo.admin, pipeline));
     const isStopped = (): boolean => options.signal?.aborted === true;
     if (isStopped()) return;
     let worker: Worker | undefined;
     // A worker that stands by has started too, or a rolling deploy would never stop the old ones.
     const start = once(() => options.onStart?.(() => worker?.statuses() ?? []));
     for (;;) {
-      await guard.untilFree(options.signal, start);
+      await guard.untilMayJoin(options.signal, start);
       if (isStopped()) return;
       worker = new Worker(relevo, pipeline, { producer, guard }, options);
       start();
       if ((await worker.run()) === 'ended') return;
-      await guard.pause(options.signal);
+      await guard.randomBackoff(options.signal);
     }
   } catch (error) {
     throw new FatalError(
@@ -146,7 +146,9 @@ class Worker {
       onOutOfRange: 'error',
       activity: () => this.#activity(),
       uncommitted: () =>
-        this.#openTasks().flatMap(({ name, isCommitPutOff }) => (isCommitPutOff ? name : [])),
+        this.#openTasks().flatMap(({ name, isCommitDeferred: isCommitPutOff }) =>
+          isCommitPutOff ? name : [],
+        ),
       onAssigned: () => this.#startTasks(),
       onRevoked: () => this.#finishRevoked(),
       onLost: () => this.#tasks.forEach((_, task) => task.abort()),
@@ -157,7 +159,12 @@ class Worker {
         this.#closed.resolve();
       },
     });
-    this.#deps = { member, committer: new Committer(member), guard, logger: pipeline.logger };
+    this.#deps = {
+      member,
+      committer: new TransactionalCommitter(member),
+      guard,
+      logger: pipeline.logger,
+    };
   }
 
   /** Resolves to `displaced` if it has left the group because another member writes elsewhere. */
@@ -180,13 +187,13 @@ class Worker {
     stopListening();
     for (const task of this.#tasks.keys()) task.abort();
     if (this.#failure === undefined) return 'ended';
-    if (this.#failure.error instanceof RivalError) return 'displaced';
+    if (this.#failure.error instanceof ConflictingWorkerError) return 'displaced';
     throw this.#failure.error;
   }
 
   statuses(): TaskStatus[] {
     const problems = this.#problems();
-    return this.#openTasks().map((task) => statusOf(this.#pipeline, task, problems));
+    return this.#openTasks().map((task) => taskStatusOf(this.#pipeline, task, problems));
   }
 
   #inspect(): void {
@@ -207,7 +214,7 @@ class Worker {
   #activity(): Activity {
     return this.#openTasks()
       .map((task) => task.currentActivity())
-      .reduce((all, each) => withWork(all, each.oldestUnfinishedMs, each.problems), {
+      .reduce((all, each) => withUnfinishedWork(all, each.oldestUnfinishedMs, each.problems), {
         state: 'idle',
         problems: [],
       });
@@ -215,11 +222,11 @@ class Worker {
 
   /** The problems of the tasks and of reading their partitions, as `health()` reports them. */
   #problems(): readonly HealthProblem[] {
-    return partOf(this.#pipeline.id, this.#deps.member.activity()).problems;
+    return partHealthOf(this.#pipeline.id, this.#deps.member.activity()).problems;
   }
 
   #writeStatus(task: Task, problems: readonly HealthProblem[] = []): void {
-    this.#status.write(task, statusOf(this.#pipeline, task, problems));
+    this.#status.write(task, taskStatusOf(this.#pipeline, task, problems));
   }
 
   #startTasks(): void {
@@ -268,7 +275,7 @@ class Worker {
 
   #fail(error: unknown, task: Task | undefined): void {
     const { logger, member } = this.#deps;
-    const isDisplaced = error instanceof RivalError;
+    const isDisplaced = error instanceof ConflictingWorkerError;
     if (this.#failure === undefined && !isDisplaced)
       logger.error('stopped', { why: logger.describe(error) });
     this.#failure ??= { error };

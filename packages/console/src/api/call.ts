@@ -1,6 +1,6 @@
 import type { Input, Output, Problem } from '@relevo/http-api/api';
-import { brokerCount, currentLine, leave, type Line } from './brokers.ts';
-import { token, usesCertificate } from './credentials.ts';
+import { brokerCount, currentBroker, switchToNextBroker, type BrokerTarget } from './brokers.ts';
+import { bearerToken, usesCertificate } from './credentials.ts';
 import { ROUTES, type Name } from './routes.ts';
 
 const HEARTBEAT_TIMEOUT_MS = 5_000;
@@ -26,7 +26,7 @@ interface Options {
 }
 
 /** Calls a route. If the broker does not answer, the others are tried, unless that could make a change twice. */
-export async function call<Route extends Name>(
+export async function callApi<Route extends Name>(
   name: Route,
   input: Input<Route>,
   options: Options = {},
@@ -36,19 +36,19 @@ export async function call<Route extends Name>(
     HARMLESS.includes(name) ||
     options.headers?.['Idempotency-Key'] !== undefined;
   for (let tries = mayRepeat ? brokerCount() : 1; tries > 0; tries--) {
-    const line = currentLine();
+    const line = currentBroker();
     const late = AbortSignal.timeout(
       name === 'describeSession' ? HEARTBEAT_TIMEOUT_MS : TIMEOUT_MS,
     );
     try {
-      const response = await send(line, name, input, {
+      const response = await sendRequest(line, name, input, {
         ...options,
         signal: either(late, options.signal),
       });
       return (await response.json()) as Output<Route>;
     } catch (error) {
       if (error instanceof ApiError || options.signal?.aborted) throw error;
-      leave(line);
+      switchToNextBroker(line);
     }
   }
   throw new ApiError({
@@ -61,8 +61,8 @@ export async function call<Route extends Name>(
 }
 
 /** One request to one broker. An `ApiError` is the broker's answer; any other error means that there was none. */
-export async function send<Route extends Name>(
-  line: Line,
+export async function sendRequest<Route extends Name>(
+  line: BrokerTarget,
   name: Route,
   input: Input<Route>,
   { signal, headers, body }: Options,
@@ -79,7 +79,7 @@ export async function send<Route extends Name>(
   if (!hasBody || body !== undefined) {
     for (const [field, value] of fields) url.searchParams.set(field, String(value));
   }
-  const bearer = token.value;
+  const bearer = bearerToken.value;
   const hasLogin = bearer !== '' || headers?.['Authorization'] !== undefined;
   const response = await fetch(url, {
     method,
@@ -94,7 +94,7 @@ export async function send<Route extends Name>(
     ...(hasBody && { body: body ?? JSON.stringify(Object.fromEntries(fields)) }),
   });
   if (response.ok) return response;
-  if (response.status === 401 && bearer === token.value) token.set('');
+  if (response.status === 401 && bearer === bearerToken.value) bearerToken.set('');
   if (!response.headers.get('Content-Type')?.includes('problem+json')) {
     throw new Error(`something other than a broker answered with ${response.status}`);
   }
@@ -104,12 +104,13 @@ export async function send<Route extends Name>(
 export const asError = (thrown: unknown): Error =>
   thrown instanceof Error ? thrown : new Error(String(thrown));
 
-export const isPassing = (error: unknown): boolean => error instanceof ApiError && error.retriable;
+export const isRetriable = (error: unknown): boolean =>
+  error instanceof ApiError && error.retriable;
 
 export const isForbidden = (error: unknown): boolean =>
   error instanceof ApiError && error.status === 403;
 
-export const pause = (ms: number): Promise<void> => new Promise((done) => setTimeout(done, ms));
+export const sleep = (ms: number): Promise<void> => new Promise((done) => setTimeout(done, ms));
 
 const either = (first: AbortSignal, second: AbortSignal | undefined): AbortSignal =>
   second ? AbortSignal.any([first, second]) : first;

@@ -1,7 +1,7 @@
 /** Server-sent events, read with fetch: `EventSource` can neither log in nor change its broker. */
 import type { Input, Problem } from '@relevo/http-api/api';
-import { currentLine, leave } from './brokers.ts';
-import { ApiError, pause, send } from './call.ts';
+import { currentBroker, switchToNextBroker } from './brokers.ts';
+import { ApiError, sleep, sendRequest } from './call.ts';
 
 const RECONNECT_MS = 500;
 
@@ -12,18 +12,18 @@ interface Listener {
 }
 
 /** Follows a topic until the signal aborts. Rejects only if a retry cannot help. */
-export async function follow(
+export async function followTopic(
   input: Input<'followRecords'>,
   { signal, onRecord, onConnected }: Listener,
 ): Promise<void> {
   const headers: Record<string, string> = {};
   while (!signal.aborted) {
-    const line = currentLine();
+    const line = currentBroker();
     // Buffer records until the server sends the next event id. A reconnect resumes from the last
     // id, so records shown before then would appear twice.
     const pending: string[] = [];
     try {
-      const response = await send(line, 'followRecords', input, { signal, headers });
+      const response = await sendRequest(line, 'followRecords', input, { signal, headers });
       for await (const { event = 'message', id, data } of eventsOf(response)) {
         if (event === 'problem') throw new ApiError(JSON.parse(data ?? '') as Problem);
         if (event === 'ready') onConnected(true);
@@ -34,11 +34,11 @@ export async function follow(
       }
     } catch (error) {
       if (signal.aborted) return;
-      if (!(error instanceof ApiError)) leave(line);
+      if (!(error instanceof ApiError)) switchToNextBroker(line);
       else if (!error.retriable) throw error;
     }
     onConnected(false);
-    await pause(RECONNECT_MS);
+    await sleep(RECONNECT_MS);
   }
 }
 

@@ -10,13 +10,21 @@ export const SessionContext = createContext<Session | undefined>(undefined);
 
 export const useClusterName = (): string | undefined => useContext(SessionContext)?.clusterId;
 
-export const onCluster = (action: Action): Right => ({
+export const clusterRight = (action: Action): Right => ({
   action,
   type: 'cluster',
   name: CLUSTER_NAME,
 });
-export const onTopic = (action: Action, name: string): Right => ({ action, type: 'topic', name });
-export const onGroup = (action: Action, name: string): Right => ({ action, type: 'group', name });
+export const topicRight = (action: Action, name: string): Right => ({
+  action,
+  type: 'topic',
+  name,
+});
+export const groupRight = (action: Action, name: string): Right => ({
+  action,
+  type: 'group',
+  name,
+});
 
 export const describeRight = ({ action, type, name }: Right): string =>
   `the right "${action}" on the ${type}${type === 'cluster' ? '' : ` "${name}"`}`;
@@ -25,7 +33,7 @@ export const describeRight = ({ action, type, name }: Right): string =>
  * Whether the user has any of these rights (true if none are given). Views check this before they
  * send a request, because a denied request would appear in the audit log.
  */
-export function useMay(...rights: Right[]): Query<boolean> {
+export function useHasRight(...rights: Right[]): Query<boolean> {
   const mustAsk = useContext(SessionContext)?.aclMode === 'enforce' && rights.length > 0;
   const { data, error } = useQuery('checkRights', mustAsk ? { rights } : undefined, 0);
   return mustAsk ? { data: data?.allowed.includes(true), error } : { data: true };

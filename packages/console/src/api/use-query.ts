@@ -2,8 +2,8 @@ import type { Input, Output } from '@relevo/http-api/api';
 import { createContext } from 'preact';
 import { useContext, useLayoutEffect, useState } from 'preact/hooks';
 import { Store, useStore } from '../lib/store.ts';
-import { ApiError, asError, call, isForbidden, isPassing, pause } from './call.ts';
-import { token } from './credentials.ts';
+import { ApiError, asError, callApi, isForbidden, isRetriable, sleep } from './call.ts';
+import { bearerToken } from './credentials.ts';
 import type { Name } from './routes.ts';
 
 const RETRY_MS = 500;
@@ -22,7 +22,7 @@ export interface Query<Data> {
 /** The heartbeat's error while no broker answers. It marks all polled data as old, without waiting for each query to fail. */
 export const OutageContext = createContext<Error | undefined>(undefined);
 
-export const isMissing = ({ error }: Query<unknown>): boolean =>
+export const isNotFound = ({ error }: Query<unknown>): boolean =>
   error instanceof ApiError && error.status === 404;
 
 /** Caches recent answers, so that a view that the user returns to shows its data at once. */
@@ -30,10 +30,10 @@ const answers = new Map<string, Query<unknown>>();
 /** The requests in flight. Components that make the same query share one. */
 const running = new Map<string, Promise<unknown>>();
 const generation = new Store(0);
-token.subscribe(() => answers.clear());
+bearerToken.subscribe(() => answers.clear());
 
 /** Makes every query on the screen ask again. */
-export function refresh(): void {
+export function refreshQueries(): void {
   running.clear();
   generation.set(generation.value + 1);
 }
@@ -44,7 +44,7 @@ export function useQuery<Route extends Name>(
   input: Input<Route> | undefined,
   everyMs = 3_000,
 ): Query<Output<Route>> {
-  const key = JSON.stringify([name, input, useStore(token)]);
+  const key = JSON.stringify([name, input, useStore(bearerToken)]);
   const [state, setState] = useState<Query<unknown> & { key: string }>({ key: '' });
 
   useLayoutEffect(() => {
@@ -54,22 +54,22 @@ export function useQuery<Route extends Name>(
       while (isWanted) {
         const startMs = performance.now();
         try {
-          const answer = await shared(key, () => call(name, given));
+          const answer = await shared(key, () => callApi(name, given));
           if (isWanted) setState({ key, ...answer });
           failingSinceMs = undefined;
           if (everyMs === 0) return;
           // A cluster that answers slowly is asked less often.
-          await pause(Math.min(everyMs + 4 * (performance.now() - startMs), 4 * everyMs));
+          await sleep(Math.min(everyMs + 4 * (performance.now() - startMs), 4 * everyMs));
         } catch (error) {
           failingSinceMs ??= startMs;
-          const willPass = isPassing(error);
+          const willPass = isRetriable(error);
           const isQuiet = willPass && performance.now() - failingSinceMs < QUIET_MS;
           if (!willPass) answers.delete(key);
           if (isWanted && !isQuiet) setState({ key, ...answers.get(key), error: asError(error) });
           if (isForbidden(error) || (everyMs === 0 && !willPass)) return;
-          await pause(isQuiet ? RETRY_MS : QUIET_MS);
+          await sleep(isQuiet ? RETRY_MS : QUIET_MS);
         }
-        while (isWanted && document.hidden) await pause(RETRY_MS);
+        while (isWanted && document.hidden) await sleep(RETRY_MS);
       }
     };
     if (input !== undefined) void poll(input);

@@ -1,7 +1,7 @@
 import type { VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import uPlot from 'uplot';
-import { clock, UNKNOWN, zoneAt } from '../lib/format.ts';
+import { formatTimeOfDay, UNKNOWN, formatZoneOffset } from '../lib/format.ts';
 import { useStore } from '../lib/store.ts';
 import { colorOf, theme } from '../lib/theme.ts';
 import { useWidth } from '../lib/use-width.ts';
@@ -53,7 +53,7 @@ export function Chart(props: ChartProps): VNode {
       actions={
         <>
           {legend}
-          <small>{zoneAt(Date.now())}</small>
+          <small>{formatZoneOffset(Date.now())}</small>
         </>
       }
     >
@@ -90,7 +90,7 @@ function optionsOf({ lines, format, steps }: ChartProps, width: number): uPlot.O
         gap: 10,
         space: 80,
         grid: { show: false },
-        values: (_, ticks) => ticks.map((ms) => (ms % 1_000 === 0 ? clock(ms) : '')),
+        values: (_, ticks) => ticks.map((ms) => (ms % 1_000 === 0 ? formatTimeOfDay(ms) : '')),
       },
       {
         ...axis,

@@ -1,5 +1,5 @@
 import type { ComponentChildren } from 'preact';
-import { count } from '../lib/format.ts';
+import { formatCount } from '../lib/format.ts';
 import { pathTo } from '../lib/router.ts';
 
 export interface Column<Row> {
@@ -24,7 +24,11 @@ export class Columns<Row> {
     return { title, value, kind: 'prose' };
   }
 
-  figure(title: string, value: (row: Row) => number | undefined, format = count): Column<Row> {
+  figure(
+    title: string,
+    value: (row: Row) => number | undefined,
+    format = formatCount,
+  ): Column<Row> {
     return { title, value, cell: (row) => format(value(row)), kind: 'number' };
   }
 

@@ -3,12 +3,12 @@ import { CLUSTER_COMMAND_PATTERN } from '@relevo/base/cluster-commands';
 import { toChildArray, type VNode } from 'preact';
 import { useContext } from 'preact/hooks';
 import { SessionContext } from '../api/rights.ts';
-import type { Parent } from './layout.tsx';
+import type { ChildrenProps } from './layout.tsx';
 
 const COMMAND = new RegExp(String.raw`\b${CLUSTER_COMMAND_PATTERN}\b`, 'g');
 
 /** Shows text, such as a broker's advice, and adds the connection to each command in it. */
-export function WithConnection({ children }: Parent): VNode {
+export function WithConnection({ children }: ChildrenProps): VNode {
   const options = useContext(SessionContext)?.commandOptions;
   const complete = (text: string): string =>
     options === undefined ? text : text.replace(COMMAND, (words) => `${words} ${options}`);
@@ -18,7 +18,7 @@ export function WithConnection({ children }: Parent): VNode {
 }
 
 /** Shows a command, or any other code. */
-export function Command({ children }: Parent): VNode {
+export function Command({ children }: ChildrenProps): VNode {
   return (
     <code>
       <WithConnection>{children}</WithConnection>

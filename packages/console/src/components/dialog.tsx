@@ -2,23 +2,23 @@
 import type { Right } from '@relevo/base/rights';
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { describeRight, useClusterName, useMay } from '../api/rights.ts';
-import { refresh } from '../api/use-query.ts';
+import { describeRight, useClusterName, useHasRight } from '../api/rights.ts';
+import { refreshQueries } from '../api/use-query.ts';
 import { plural } from '../lib/format.ts';
 import { usePath } from '../lib/router.ts';
 import { Store, useStore } from '../lib/store.ts';
 import { useRepeatGuard } from '../lib/use-repeat-guard.ts';
-import { visible } from '../lib/visible.ts';
-import { Field, fieldsOf, useSubmit, type Fields } from './fields.tsx';
-import type { Parent } from './layout.tsx';
-import { Notice, withCode } from './states.tsx';
+import { escapeHiddenCharacters } from '../lib/visible.ts';
+import { Field, formFieldsOf, useSubmit, type FormFields } from './fields.tsx';
+import type { ChildrenProps } from './layout.tsx';
+import { Notice, withCodeSpans } from './states.tsx';
 
 const TOAST_MS = 6_000;
 const opened = new Store<ComponentChildren>(undefined);
 const toast = new Store('');
-const warned = new Store<Outcome | undefined>(undefined);
+const warned = new Store<DialogOutcome | undefined>(undefined);
 
-export interface Outcome {
+export interface DialogOutcome {
   readonly done: string;
   readonly warnings: readonly string[] | undefined;
 }
@@ -41,7 +41,7 @@ export function Overlays(): VNode {
 }
 
 /** Shows the warnings of a change. Unlike a toast, it stays until it is closed, even on another page. */
-function Warnings({ done, warnings = [] }: Outcome): VNode {
+function Warnings({ done, warnings = [] }: DialogOutcome): VNode {
   const dialog = useRef<HTMLDialogElement>(null);
   useLayoutEffect(() => dialog.current?.showModal(), []);
   return (
@@ -51,7 +51,7 @@ function Warnings({ done, warnings = [] }: Outcome): VNode {
         <p>{done}</p>
         {warnings.map((warning) => (
           <Notice key={warning} tone="warning">
-            {withCode(warning)}
+            {withCodeSpans(warning)}
           </Notice>
         ))}
         <div class="actions">
@@ -64,7 +64,7 @@ function Warnings({ done, warnings = [] }: Outcome): VNode {
   );
 }
 
-function Heading({ id, children }: Parent & { id: string }): VNode {
+function Heading({ id, children }: ChildrenProps & { id: string }): VNode {
   return (
     <hgroup id={id}>
       <h2>{children}</h2>
@@ -75,7 +75,7 @@ function Heading({ id, children }: Parent & { id: string }): VNode {
   );
 }
 
-interface ActionProps extends Parent {
+interface ActionProps extends ChildrenProps {
   readonly label: string;
   readonly kind?: 'primary' | 'danger';
   /** The user needs at least one of these rights, or the button is disabled. */
@@ -85,15 +85,15 @@ interface ActionProps extends Parent {
 }
 
 /** A button that opens its child, which is a dialog. */
-export function Action({ label, kind, rights, obstacle, children }: ActionProps): VNode {
-  const may = useMay(...rights).data;
+export function DialogButton({ label, kind, rights, obstacle, children }: ActionProps): VNode {
+  const may = useHasRight(...rights).data;
   const why = may === false ? `You need ${rights.map(describeRight).join(' or ')}.` : obstacle;
   return (
     <button
       type="button"
       class={kind}
       disabled={!may || Boolean(why)}
-      title={why ? visible(why) : undefined}
+      title={why ? escapeHiddenCharacters(why) : undefined}
       onClick={() => opened.set(children)}
     >
       {label}
@@ -101,14 +101,14 @@ export function Action({ label, kind, rights, obstacle, children }: ActionProps)
   );
 }
 
-interface DialogProps extends Parent {
+interface DialogProps extends ChildrenProps {
   readonly title: string;
   readonly verb: string;
   /** For a destructive change: the name that the user must type. */
   readonly confirm?: string | undefined;
   /** Makes the change, and resolves to a message about it. If that is undefined, the dialog stays open for its next step. */
-  readonly run: (fields: Fields) => Promise<string | Outcome | undefined>;
-  readonly onEdit?: (fields: Fields) => void;
+  readonly run: (fields: FormFields) => Promise<string | DialogOutcome | undefined>;
+  readonly onEdit?: (fields: FormFields) => void;
 }
 
 export function Dialog({ title, verb, confirm, run, onEdit, children }: DialogProps): VNode {
@@ -132,14 +132,14 @@ export function Dialog({ title, verb, confirm, run, onEdit, children }: DialogPr
     if (typeof done === 'string') toast.set(done);
     else if (done.warnings) warned.set(done);
     else toast.set(done.done);
-    refresh();
+    refreshQueries();
   });
   // Inputs are disabled during a submit, and so lose the focus. Restore it after an error.
   useLayoutEffect(() => {
     if (!error) return;
     dialog.current?.querySelector('input')?.focus();
     // A part of the change may have been made.
-    refresh();
+    refreshQueries();
   }, [error]);
   const isConfirmed =
     confirm === undefined || (typed !== '' && asShown(typed) === asShown(confirm));
@@ -154,13 +154,13 @@ export function Dialog({ title, verb, confirm, run, onEdit, children }: DialogPr
       <form
         class="stack"
         onSubmit={onSubmit}
-        onInput={(event) => setTyped(fieldsOf(event.currentTarget)('confirm'))}
+        onInput={(event) => setTyped(formFieldsOf(event.currentTarget)('confirm'))}
       >
         <Heading id="dialog-title">{title}</Heading>
         <fieldset
           class="stack"
           disabled={isBusy}
-          onInput={({ currentTarget: { form } }) => form && onEdit?.(fieldsOf(form))}
+          onInput={({ currentTarget: { form } }) => form && onEdit?.(formFieldsOf(form))}
         >
           {children}
         </fieldset>
@@ -186,13 +186,13 @@ export function Dialog({ title, verb, confirm, run, onEdit, children }: DialogPr
 }
 
 interface PreviewProps<Plan> extends Omit<DialogProps, 'run' | 'onEdit'> {
-  readonly preview: (fields: Fields) => Promise<Plan>;
+  readonly preview: (fields: FormFields) => Promise<Plan>;
   readonly show: (plan: Plan) => VNode;
   /**
    * Carries out this plan and no other, and resolves to a message about it. If the plan no longer
    * fits the cluster, it changes nothing and resolves to undefined.
    */
-  readonly execute: (plan: Plan, fields: Fields) => Promise<string | undefined>;
+  readonly execute: (plan: Plan, fields: FormFields) => Promise<string | undefined>;
 }
 
 /** A dialog that previews a change before it makes it. Editing a field discards the preview. */
@@ -206,7 +206,7 @@ export function PreviewDialog<Plan>({
   children,
 }: PreviewProps<Plan>): VNode {
   const [shown, setShown] = useState<{ plan: Plan; isRenewed: boolean } | undefined>(undefined);
-  const step = async (fields: Fields): Promise<string | undefined> => {
+  const step = async (fields: FormFields): Promise<string | undefined> => {
     const done = shown && (await execute(shown.plan, fields));
     if (done === undefined)
       setShown({ plan: await preview(fields), isRenewed: shown !== undefined });
@@ -236,4 +236,4 @@ export function PreviewDialog<Plan>({
 }
 
 /** Normalizes a name to how it is displayed, so that one with hidden characters can be typed to confirm. */
-const asShown = (name: string): string => visible(name).replace(/\s+/g, ' ').trim();
+const asShown = (name: string): string => escapeHiddenCharacters(name).replace(/\s+/g, ' ').trim();

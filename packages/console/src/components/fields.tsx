@@ -6,7 +6,7 @@ import { ZONE_NAME } from '../lib/format.ts';
 import { setParams, useParams } from '../lib/router.ts';
 
 /** Reads a field by its name. A missing one is empty. */
-export type Fields = (name: string) => string;
+export type FormFields = (name: string) => string;
 
 interface FieldProps {
   readonly label: string;
@@ -70,7 +70,7 @@ export function Select({ label, name, options, value, onChange }: SelectProps): 
   );
 }
 
-export function Check({
+export function Checkbox({
   label,
   ...rest
 }: {
@@ -101,7 +101,7 @@ export function Toggle({ label, param }: { label: string; param: string }): VNod
 }
 
 /** A search box that is bound to the URL parameter `q`. Pressing `/` focuses it. */
-export function Filter({ label }: { label: string }): VNode {
+export function SearchFilter({ label }: { label: string }): VNode {
   return (
     <input
       type="search"
@@ -120,12 +120,12 @@ interface Submission {
   readonly error?: string;
 }
 
-export function useSubmit(action: (fields: Fields) => Promise<void> | void): Submission {
+export function useSubmit(action: (fields: FormFields) => Promise<void> | void): Submission {
   const [state, setState] = useState<Omit<Submission, 'onSubmit'>>({ isBusy: false });
   const run = async (form: HTMLFormElement): Promise<void> => {
     setState({ isBusy: true });
     try {
-      await action(fieldsOf(form));
+      await action(formFieldsOf(form));
       setState({ isBusy: false });
     } catch (error) {
       setState({ isBusy: false, error: asError(error).message });
@@ -140,7 +140,7 @@ export function useSubmit(action: (fields: Fields) => Promise<void> | void): Sub
   };
 }
 
-export function fieldsOf(form: HTMLFormElement): Fields {
+export function formFieldsOf(form: HTMLFormElement): FormFields {
   const data = new FormData(form);
   return (name) => {
     const value = data.get(name);
@@ -153,10 +153,10 @@ export const optionalNumber = (text: string): number | undefined =>
 
 /** The input pattern for a list of numbers, such as "1, 2 3". Separators alone would pass for "all". */
 export const NUMBERS_PATTERN = '[, ]*[0-9][0-9, ]*';
-export const numbersOf = (text: string): number[] => (text.match(/\d+/g) ?? []).map(Number);
+export const parseNumbers = (text: string): number[] => (text.match(/\d+/g) ?? []).map(Number);
 
 /** Parses lines of the form `name=value`. Blank lines are skipped. */
-export const pairsOf = (text: string): [string, string][] =>
+export const parseNameValuePairs = (text: string): [string, string][] =>
   text
     .split('\n')
     .filter((line) => line.trim() !== '')

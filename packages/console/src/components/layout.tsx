@@ -2,16 +2,16 @@ import { Fragment, type ComponentChildren, type VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { useClusterName } from '../api/rights.ts';
 import type { Query } from '../api/use-query.ts';
-import { duration } from '../lib/format.ts';
-import { visible } from '../lib/visible.ts';
+import { formatDuration } from '../lib/format.ts';
+import { escapeHiddenCharacters } from '../lib/visible.ts';
 
 export type Tone = 'plain' | 'info' | 'good' | 'warning' | 'bad';
 
-export interface Parent {
+export interface ChildrenProps {
   readonly children?: ComponentChildren;
 }
 
-interface PageProps extends Parent {
+interface PageProps extends ChildrenProps {
   readonly title: string;
   /** The breadcrumb links to this page's parent pages. */
   readonly above?: readonly (readonly [label: string, path: string])[];
@@ -44,7 +44,7 @@ export function Page({ title, above = [], query, status, actions, children }: Pa
 export function useTitle(title: string): void {
   const cluster = useClusterName() ?? location.host;
   useEffect(
-    () => void (document.title = `${visible(title)} · ${cluster} · Relevo`),
+    () => void (document.title = `${escapeHiddenCharacters(title)} · ${cluster} · Relevo`),
     [title, cluster],
   );
 }
@@ -56,7 +56,9 @@ function Age({ sinceMs }: { sinceMs: number }): VNode {
     return () => clearInterval(timer);
   }, []);
   return (
-    <Badge tone="warning">Last known state, {duration(Math.max(0, nowMs - sinceMs))} old</Badge>
+    <Badge tone="warning">
+      Last known state, {formatDuration(Math.max(0, nowMs - sinceMs))} old
+    </Badge>
   );
 }
 
@@ -92,7 +94,7 @@ export function Card({
   title,
   actions,
   children,
-}: Parent & { title: string; actions?: ComponentChildren }): VNode {
+}: ChildrenProps & { title: string; actions?: ComponentChildren }): VNode {
   return (
     <section class="card" aria-label={title}>
       <header>
@@ -117,7 +119,7 @@ export function Stats({ of }: { of: Readonly<Record<string, ComponentChildren>> 
   );
 }
 
-export function Badge({ tone = 'plain', children }: Parent & { tone?: Tone }): VNode {
+export function Badge({ tone = 'plain', children }: ChildrenProps & { tone?: Tone }): VNode {
   return <span class={`badge ${tone}`}>{children}</span>;
 }
 
@@ -144,7 +146,7 @@ const TONES: Readonly<Record<string, Tone>> = {
   aborted: 'bad',
 };
 
-export function State({ name }: { name: string }): VNode {
+export function StateBadge({ name }: { name: string }): VNode {
   const words = name.replace(/(?<=[a-z])[A-Z]/g, ' $&').toLowerCase();
   return <Badge tone={TONES[words] ?? 'plain'}>{words}</Badge>;
 }

@@ -1,15 +1,15 @@
 import type { ApiRecord } from '@relevo/http-api/api';
 import type { ComponentChildren, VNode } from 'preact';
 import { useMemo } from 'preact/hooks';
-import { bytes, recordTime } from '../lib/format.ts';
+import { formatBytes, formatRecordTime } from '../lib/format.ts';
 import { schemaPath, setParams, useParams } from '../lib/router.ts';
-import { bytesOf, hex, hexDump, indentJson, isJson, shownKey } from '../lib/values.ts';
+import { bytesOf, hex, hexDump, indentJson, isJson, displayKey } from '../lib/values.ts';
 import { markSpaces } from '../lib/visible.ts';
-import { Badge, type Parent } from './layout.tsx';
+import { Badge, type ChildrenProps } from './layout.tsx';
 
 const SHOWN_BYTES_MAX = 64 * 1024;
 
-export function RecordDetail({ record, children }: Parent & { record: ApiRecord }): VNode {
+export function RecordDetail({ record, children }: ChildrenProps & { record: ApiRecord }): VNode {
   return (
     <div class="record-detail">
       {typeof record.value === 'string' ? (
@@ -26,14 +26,14 @@ export function RecordDetail({ record, children }: Parent & { record: ApiRecord 
           <Decoding label="Key schema" schema={record.keySchema} error={record.keyError} />
           <Decoding label="Value schema" schema={record.valueSchema} error={record.valueError} />
           <dt>Time</dt>
-          <dd>{recordTime(record.timestamp)}</dd>
+          <dd>{formatRecordTime(record.timestamp)}</dd>
           <dt>Headers</dt>
           <dd>
             {record.headers.length === 0 && <i>none</i>}
             {record.headers.map(({ key, value, valueEncoding }) => (
               <div>
                 <code class="json-name">{key}: </code>
-                <Inline value={value} encoding={valueEncoding} />
+                <InlineBytes value={value} encoding={valueEncoding} />
               </div>
             ))}
           </dd>
@@ -82,7 +82,7 @@ interface InlineProps {
 }
 
 /** Shows a key, value or header inline: text as it is, and other bytes in hex. */
-export function Inline({
+export function InlineBytes({
   value,
   encoding,
   error,
@@ -109,9 +109,11 @@ export function Inline({
 }
 
 export function RecordKey({ record, lengthMax }: { record: ApiRecord; lengthMax?: number }): VNode {
-  const typed = shownKey(record, useParams()('keys'));
+  const typed = displayKey(record, useParams()('keys'));
   if (!typed)
-    return <Inline value={record.key} encoding={record.keyEncoding} lengthMax={lengthMax} isKey />;
+    return (
+      <InlineBytes value={record.key} encoding={record.keyEncoding} lengthMax={lengthMax} isKey />
+    );
   return (
     <code class="typed-key">
       <i>{typed.type} </i>
@@ -147,8 +149,8 @@ function Value({ record, value }: { record: ApiRecord; value: string }): VNode {
           ))}
         </div>
         <small>
-          {content.length > SHOWN_BYTES_MAX && `The first ${bytes(SHOWN_BYTES_MAX)} of `}
-          {bytes(content.length)}
+          {content.length > SHOWN_BYTES_MAX && `The first ${formatBytes(SHOWN_BYTES_MAX)} of `}
+          {formatBytes(content.length)}
           {valueSchema && ', decoded'}
         </small>
         <div class="actions">

@@ -1,9 +1,9 @@
 import type { ApiRecord } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import { recordTime } from '../lib/format.ts';
+import { formatRecordTime } from '../lib/format.ts';
 import { recordPath } from '../lib/router.ts';
-import { Inline, RecordDetail, RecordKey } from './record-detail.tsx';
+import { InlineBytes, RecordDetail, RecordKey } from './record-detail.tsx';
 
 export function RecordList({ records }: { records: readonly ApiRecord[] }): VNode {
   return (
@@ -42,9 +42,9 @@ function Row({ record }: { record: ApiRecord }): VNode {
         <span>
           {record.partition} / {record.offset}
         </span>
-        <span class="muted">{recordTime(record.timestamp)}</span>
+        <span class="muted">{formatRecordTime(record.timestamp)}</span>
         <RecordKey record={record} lengthMax={80} />
-        <Inline
+        <InlineBytes
           value={record.value}
           encoding={record.valueEncoding}
           error={record.valueError}

@@ -1,14 +1,14 @@
 import type { Right } from '@relevo/base/rights';
-import { concernsRetention, shorteningText } from '@relevo/domain/retention-settings';
+import { concernsRetention, retentionReductionText } from '@relevo/domain/retention-settings';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { asError } from '../api/call.ts';
 import { useParams } from '../lib/router.ts';
 import { apiValue, withUnit } from '../lib/setting-values.ts';
-import { Action, Dialog, type Outcome } from './dialog.tsx';
-import { Check, Field, Toggle, type Fields } from './fields.tsx';
+import { DialogButton, Dialog, type DialogOutcome } from './dialog.tsx';
+import { Checkbox, Field, Toggle, type FormFields } from './fields.tsx';
 import { Badge } from './layout.tsx';
-import { Empty, Notice, withCode } from './states.tsx';
+import { EmptyState, Notice, withCodeSpans } from './states.tsx';
 import { Table } from './table.tsx';
 
 interface Setting {
@@ -24,7 +24,7 @@ interface Setting {
 type Alter = (changes: {
   set?: Record<string, string>;
   unset?: string[];
-}) => Promise<object & Partial<Pick<Outcome, 'warnings'>>>;
+}) => Promise<object & Partial<Pick<DialogOutcome, 'warnings'>>>;
 
 interface Props {
   readonly settings: readonly Setting[];
@@ -41,11 +41,11 @@ export function SettingsTable({ settings, right, alter }: Props): VNode {
       tools={<Toggle label="Only changed" param="changed" />}
       empty={
         settings.length === 0 ? (
-          <Empty title="You may not see the settings">
+          <EmptyState title="You may not see the settings">
             Ask an administrator for the right "describeConfigs".
-          </Empty>
+          </EmptyState>
         ) : (
-          <Empty title="All settings have their defaults" />
+          <EmptyState title="All settings have their defaults" />
         )
       }
       columns={(column) => [
@@ -57,7 +57,7 @@ export function SettingsTable({ settings, right, alter }: Props): VNode {
             <>
               <code>{name}</code>
               <p>
-                <small>{withCode(note)}</small>
+                <small>{withCodeSpans(note)}</small>
               </p>
             </>
           ),
@@ -80,9 +80,9 @@ export function SettingsTable({ settings, right, alter }: Props): VNode {
           row.fixed ? (
             <small>{row.fixed}</small>
           ) : (
-            <Action label="Edit" rights={[right]}>
+            <DialogButton label="Edit" rights={[right]}>
               <EditSetting setting={row} alter={alter} />
-            </Action>
+            </DialogButton>
           ),
         ),
       ]}
@@ -98,7 +98,7 @@ function EditSetting({
   alter: Alter;
 }): VNode {
   const [edited, setEdited] = useState({ typed: value, unsets: false });
-  const run = async (fields: Fields): Promise<Outcome> => {
+  const run = async (fields: FormFields): Promise<DialogOutcome> => {
     const { warnings } = await alter(
       fields('unset') ? { unset: [name] } : { set: { [name]: apiValue(name, fields('value')) } },
     );
@@ -115,9 +115,9 @@ function EditSetting({
       confirm={loss && name}
       onEdit={(fields) => setEdited({ typed: fields('value'), unsets: fields('unset') !== '' })}
     >
-      {note && <p>{withCode(note)}</p>}
+      {note && <p>{withCodeSpans(note)}</p>}
       <Field label="Value" name="value" defaultValue={value} hint={hint} />
-      {!isDefault && <Check label="Go back to the default instead" name="unset" />}
+      {!isDefault && <Checkbox label="Go back to the default instead" name="unset" />}
       {loss && <Notice tone="warning">{loss}. What is deleted does not come back.</Notice>}
     </Dialog>
   );
@@ -134,7 +134,7 @@ function meaningOf(
     const unit = withUnit(name, after);
     return {
       hint: unit && `Understood as ${after} ${unit}.`,
-      loss: shorteningText({ name, before, after }),
+      loss: retentionReductionText({ name, before, after }),
     };
   } catch (error) {
     return { hint: asError(error).message, loss: undefined };

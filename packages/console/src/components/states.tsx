@@ -3,13 +3,13 @@ import { NO_BROKER } from '@relevo/base/ids';
 import type { Right } from '@relevo/base/rights';
 import { createContext, type ComponentChildren, type VNode } from 'preact';
 import { useContext } from 'preact/hooks';
-import { describeRight, useMay } from '../api/rights.ts';
-import { refresh, type Query } from '../api/use-query.ts';
-import { time } from '../lib/format.ts';
+import { describeRight, useHasRight } from '../api/rights.ts';
+import { refreshQueries, type Query } from '../api/use-query.ts';
+import { formatTime } from '../lib/format.ts';
 import { Command, WithConnection } from './command.tsx';
-import type { Parent, Tone } from './layout.tsx';
+import type { ChildrenProps, Tone } from './layout.tsx';
 
-export function Empty({ title, children }: Parent & { title: string }): VNode {
+export function EmptyState({ title, children }: ChildrenProps & { title: string }): VNode {
   return (
     <div class="empty">
       <strong>{title}</strong>
@@ -18,7 +18,7 @@ export function Empty({ title, children }: Parent & { title: string }): VNode {
   );
 }
 
-export function Notice({ tone, children }: Parent & { tone: Tone }): VNode {
+export function Notice({ tone, children }: ChildrenProps & { tone: Tone }): VNode {
   return (
     <p class={`notice ${tone}`} role={tone === 'bad' ? 'alert' : 'status'}>
       <WithConnection>{children}</WithConnection>
@@ -26,13 +26,13 @@ export function Notice({ tone, children }: Parent & { tone: Tone }): VNode {
   );
 }
 
-export const withCode = (note: string): ComponentChildren =>
+export const withCodeSpans = (note: string): ComponentChildren =>
   note.split('`').map((part, index) => (index % 2 === 0 ? part : <Command>{part}</Command>));
 
-/** The error that an enclosing `Loaded` shows, so that an outage is reported once. */
+/** The error that an enclosing `WhenLoaded` shows, so that an outage is reported once. */
 const ShownError = createContext<Error | undefined>(undefined);
 
-export function Loaded<Data>({
+export function WhenLoaded<Data>({
   query: { data, answeredMs, error },
   children,
 }: {
@@ -45,7 +45,7 @@ export function Loaded<Data>({
       <>
         {error && error !== shownError && (
           <Notice tone="warning">
-            <span class="stale">This is the last known state, as of {time(answeredMs)}.</span>{' '}
+            <span class="stale">This is the last known state, as of {formatTime(answeredMs)}.</span>{' '}
             {error.message}
           </Notice>
         )}
@@ -65,7 +65,7 @@ export function Loaded<Data>({
       <div>
         <WithConnection>{error.message}</WithConnection>
       </div>
-      <button type="button" onClick={refresh}>
+      <button type="button" onClick={refreshQueries}>
         Try again
       </button>
     </div>
@@ -73,11 +73,13 @@ export function Loaded<Data>({
 }
 
 /** Renders its children, and so sends their requests, only if the user has the right. */
-export function Needs({ right, children }: Parent & { right: Right }): VNode {
+export function RequireRight({ right, children }: ChildrenProps & { right: Right }): VNode {
   const refusal = (
-    <Empty title="You may not see this">Ask an administrator for {describeRight(right)}.</Empty>
+    <EmptyState title="You may not see this">
+      Ask an administrator for {describeRight(right)}.
+    </EmptyState>
   );
-  return <Loaded query={useMay(right)}>{(may) => (may ? children : refusal)}</Loaded>;
+  return <WhenLoaded query={useHasRight(right)}>{(may) => (may ? children : refusal)}</WhenLoaded>;
 }
 
 export function MissingBrokers({ ids }: { ids: readonly number[] }): VNode | null {

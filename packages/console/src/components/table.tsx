@@ -1,9 +1,9 @@
 import type { ComponentChildren, VNode } from 'preact';
-import { count, UNKNOWN } from '../lib/format.ts';
+import { formatCount, UNKNOWN } from '../lib/format.ts';
 import { setParams, useParams } from '../lib/router.ts';
 import { Columns, type Column } from './columns.tsx';
-import { Filter } from './fields.tsx';
-import { Empty } from './states.tsx';
+import { SearchFilter } from './fields.tsx';
+import { EmptyState } from './states.tsx';
 
 /** Only one page is rendered, so a long list is as fast as a short one. */
 export const PAGE_ROWS = 50;
@@ -52,13 +52,13 @@ export function Table<Row>(props: TableProps<Row>): VNode {
     <div class="table">
       {id === undefined && (
         <div class="toolbar">
-          <Filter label={`Filter ${label.toLowerCase()}`} />
+          <SearchFilter label={`Filter ${label.toLowerCase()}`} />
           {tools}
         </div>
       )}
       {rows.length === 0 && empty}
       {rows.length > 0 && found.length === 0 && (
-        <Empty title="Nothing matches">Change or clear the filter.</Empty>
+        <EmptyState title="Nothing matches">Change or clear the filter.</EmptyState>
       )}
       {found.length > 0 && (
         <div class="scroll" tabIndex={0} role="group" aria-label={label}>
@@ -82,7 +82,7 @@ export function Table<Row>(props: TableProps<Row>): VNode {
       )}
       {pages > 1 && (
         <footer>
-          {count(found.length)} rows · page {page} of {pages}
+          {formatCount(found.length)} rows · page {page} of {pages}
           <div class="actions">
             <button type="button" disabled={page === 1} onClick={turn(-1)}>
               Previous

@@ -11,38 +11,38 @@ const TIME_UNITS = [
   ['s', 1_000],
 ] as const;
 
-export const count = (value: number | undefined): string =>
+export const formatCount = (value: number | undefined): string =>
   value === undefined ? UNKNOWN : WHOLE.format(value);
 
-export const short = (value: number): string => SHORT.format(value);
+export const formatCompact = (value: number): string => SHORT.format(value);
 
 export const plural = (value: number, noun: string): string =>
-  `${count(value)} ${noun}${value === 1 ? '' : 's'}`;
+  `${formatCount(value)} ${noun}${value === 1 ? '' : 's'}`;
 
-export function bytes(value: number | undefined): string {
+export function formatBytes(value: number | undefined): string {
   if (value === undefined) return UNKNOWN;
   const power = Math.min(Math.floor(Math.log2(Math.max(value, 1)) / 10), BYTE_UNITS.length - 1);
   return `${rounded(value / 1024 ** power)} ${BYTE_UNITS[power]}`;
 }
 
-export function duration(ms: number | undefined): string {
+export function formatDuration(ms: number | undefined): string {
   if (ms === undefined || ms < 0) return UNKNOWN;
   const [unit, unitMs] = TIME_UNITS.find(([, size]) => ms >= size) ?? ['ms', 1];
   return `${rounded(ms / unitMs)} ${unit}`;
 }
 
-export function trend(perSecond: number | undefined): string {
+export function formatTrend(perSecond: number | undefined): string {
   if (perSecond === undefined) return UNKNOWN;
   return Math.abs(perSecond) < 0.05
     ? 'steady'
-    : `${perSecond > 0 ? '↑' : '↓'} ${short(rounded(Math.abs(perSecond)))}/s`;
+    : `${perSecond > 0 ? '↑' : '↓'} ${formatCompact(rounded(Math.abs(perSecond)))}/s`;
 }
 
 /** The browser's time zone, such as `Europe/Berlin`. */
 export const ZONE_NAME = new Intl.DateTimeFormat().resolvedOptions().timeZone;
 
 /** Formats the local zone's offset at a time, as `UTC`, `UTC-8` or `UTC+5:30`. */
-export function zoneAt(ms: number): string {
+export function formatZoneOffset(ms: number): string {
   const ahead = -Math.round(new Date(ms).getTimezoneOffset());
   if (!ahead) return 'UTC';
   const [hours, minutes] = [Math.floor(Math.abs(ahead) / 60), Math.abs(ahead) % 60];
@@ -58,18 +58,19 @@ function localTime(ms: number): string {
 }
 
 /** Formats a local time as `2030-01-31 23:59:59.999 UTC+1`. */
-export const exactTime = (ms: number): string => `${localTime(ms)} ${zoneAt(ms)}`;
+export const formatExactTime = (ms: number): string => `${localTime(ms)} ${formatZoneOffset(ms)}`;
 
-export const recordTime = (ms: number): string => (ms === -1 ? 'no timestamp' : exactTime(ms));
+export const formatRecordTime = (ms: number): string =>
+  ms === -1 ? 'no timestamp' : formatExactTime(ms);
 
 /** Formats the local time of day without its zone, for the axis of a chart that names the zone once. */
-export const clock = (ms: number): string => localTime(ms).slice(11, 19);
+export const formatTimeOfDay = (ms: number): string => localTime(ms).slice(11, 19);
 
 /** Formats a local time, and leaves out the date if it is today. */
-export function time(ms: number | undefined): string {
+export function formatTime(ms: number | undefined): string {
   if (ms === undefined || ms <= 0) return UNKNOWN;
   const isToday = new Date(ms).toDateString() === new Date().toDateString();
-  return `${isToday ? clock(ms) : localTime(ms).slice(0, 19)} ${zoneAt(ms)}`;
+  return `${isToday ? formatTimeOfDay(ms) : localTime(ms).slice(0, 19)} ${formatZoneOffset(ms)}`;
 }
 
 export const sum = <Item>(

@@ -1,10 +1,10 @@
 import type { Output } from '@relevo/http-api/api';
-import { count } from './format.ts';
+import { formatCount } from './format.ts';
 
-export type Placement = Output<'listPartitions'>['topics'][number]['partitions'][number];
+export type PartitionPlacement = Output<'listPartitions'>['topics'][number]['partitions'][number];
 
 /** The label of each replica role. The keys are also the names of CSS colors. */
-export const ROLES = {
+export const REPLICA_ROLE_LABELS = {
   leader: 'leader',
   follower: 'in sync',
   lagging: 'out of sync',
@@ -12,21 +12,21 @@ export const ROLES = {
   offline: 'no leader',
 };
 
-export function roleOf(
-  { leader, isr, adding, removing }: Placement,
+export function replicaRoleOf(
+  { leader, isr, adding, removing }: PartitionPlacement,
   broker: number,
-): keyof typeof ROLES {
+): keyof typeof REPLICA_ROLE_LABELS {
   if (leader < 0) return 'offline';
   if (leader === broker) return 'leader';
   if (adding?.includes(broker) || removing?.includes(broker)) return 'moving';
   return isr.includes(broker) ? 'follower' : 'lagging';
 }
 
-export function describeReplica(partition: Placement, broker: number): string {
+export function describeReplica(partition: PartitionPlacement, broker: number): string {
   const lag = partition.lag?.[partition.replicas.indexOf(broker)] ?? 0;
-  return `${ROLES[roleOf(partition, broker)]}${lag > 0 ? `, ${count(lag)} behind` : ''}`;
+  return `${REPLICA_ROLE_LABELS[replicaRoleOf(partition, broker)]}${lag > 0 ? `, ${formatCount(lag)} behind` : ''}`;
 }
 
 /** Returns the replication factor, without the replicas that a reassignment is adding. */
-export const factorOf = ({ replicas, adding = [] }: Placement): number =>
+export const replicationFactorOf = ({ replicas, adding = [] }: PartitionPlacement): number =>
   replicas.length - adding.length;

@@ -1,12 +1,12 @@
 /** The values of settings as people write and read them. The API takes only Kafka's plain numbers. */
-import { examplesOf, parseSettingValue, unitOfSetting } from '@relevo/base/quantities';
-import { bytes, duration } from './format.ts';
+import { exampleInputsOf, parseSettingValue, unitOfSetting } from '@relevo/base/quantities';
+import { formatBytes, formatDuration } from './format.ts';
 
 /** Converts a value such as `7d` for the API. Throws an error that says how to write it instead. */
 export function apiValue(name: string, typed: string): string {
   const value = parseSettingValue(name, typed.trim());
   if (value !== undefined) return value;
-  const examples = examplesOf(unitOfSetting(name) ?? 'ms');
+  const examples = exampleInputsOf(unitOfSetting(name) ?? 'ms');
   throw new Error(`${name}=${typed}: use a whole number, or ${examples}.`);
 }
 
@@ -15,6 +15,6 @@ export function withUnit(name: string, value: string): string {
   const unit = unitOfSetting(name);
   const number = Number(value);
   if (unit === undefined || !(number > 0 && number < Number.MAX_SAFE_INTEGER)) return '';
-  if (unit === 'bytes') return `(${bytes(number)})`;
-  return `(${duration(unit === 'min' ? number * 60_000 : number)})`;
+  if (unit === 'bytes') return `(${formatBytes(number)})`;
+  return `(${formatDuration(unit === 'min' ? number * 60_000 : number)})`;
 }

@@ -16,7 +16,7 @@ function nameOf(character: string): string {
   return `‹${NAMES[character] ?? `U+${code}`}›`;
 }
 
-export const visible = (text: string): string => text.replace(HIDDEN, nameOf);
+export const escapeHiddenCharacters = (text: string): string => text.replace(HIDDEN, nameOf);
 
 /** Makes leading and trailing white space visible. With `isKey`, also inner white space other than one space. */
 export const markSpaces = (text: string, isKey: boolean): string =>
@@ -26,7 +26,7 @@ export const markSpaces = (text: string, isKey: boolean): string =>
       : run,
   );
 
-/** Applies `visible` to all text that is rendered, so that no view can forget it. */
+/** Applies `escapeHiddenCharacters` to all text that is rendered, so that no view can forget it. */
 export function revealHiddenCharacters(): void {
   options.vnode = ({ type, props }) => {
     if (type !== null && props.children !== undefined) props.children = reveal(props.children);
@@ -34,6 +34,6 @@ export function revealHiddenCharacters(): void {
 }
 
 function reveal(children: ComponentChildren): ComponentChildren {
-  if (typeof children === 'string') return visible(children);
+  if (typeof children === 'string') return escapeHiddenCharacters(children);
   return Array.isArray(children) ? children.map(reveal) : children;
 }

@@ -1,12 +1,12 @@
 import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import { call } from '../api/call.ts';
-import { basic, token } from '../api/credentials.ts';
-import { Field, useSubmit, type Fields } from '../components/fields.tsx';
+import { callApi } from '../api/call.ts';
+import { basicAuthorization, bearerToken } from '../api/credentials.ts';
+import { Field, useSubmit, type FormFields } from '../components/fields.tsx';
 import { Icon } from '../components/icon.tsx';
 import { useTitle } from '../components/layout.tsx';
-import { Empty, Notice } from '../components/states.tsx';
+import { EmptyState, Notice } from '../components/states.tsx';
 
 export function Login({ logins }: Pick<Output<'describeSession'>, 'logins'>): VNode {
   const ways = logins.filter((way) => way !== 'certificate');
@@ -16,7 +16,7 @@ export function Login({ logins }: Pick<Output<'describeSession'>, 'logins'>): VN
   useTitle('Log in');
   if (way === undefined) {
     return (
-      <Empty title="You cannot log in on this connection">
+      <EmptyState title="You cannot log in on this connection">
         {logins.includes('certificate') ? (
           'Install your client certificate in this browser, and reload.'
         ) : (
@@ -25,7 +25,7 @@ export function Login({ logins }: Pick<Output<'describeSession'>, 'logins'>): VN
             <code>listener.security.protocol.map</code>, and use https.
           </>
         )}
-      </Empty>
+      </EmptyState>
     );
   }
   return (
@@ -68,18 +68,18 @@ export function Login({ logins }: Pick<Output<'describeSession'>, 'logins'>): VN
   );
 }
 
-async function withPassword(fields: Fields): Promise<void> {
-  const headers = { Authorization: basic(fields('user'), fields('password')) };
-  token.set((await call('createSession', {}, { headers })).token);
+async function withPassword(fields: FormFields): Promise<void> {
+  const headers = { Authorization: basicAuthorization(fields('user'), fields('password')) };
+  bearerToken.set((await callApi('createSession', {}, { headers })).token);
 }
 
-async function withToken(fields: Fields): Promise<void> {
+async function withToken(fields: FormFields): Promise<void> {
   const pasted = fields('token').replace(/^\s*Bearer\s|[^!-~]/g, '');
-  const { session } = await call(
+  const { session } = await callApi(
     'describeSession',
     {},
     { headers: { Authorization: `Bearer ${pasted}` } },
   );
   if (session === undefined) throw new Error('The token was not accepted. It may have expired.');
-  token.set(pasted);
+  bearerToken.set(pasted);
 }

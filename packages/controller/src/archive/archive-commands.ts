@@ -9,14 +9,14 @@ import type {
   ChangeArchive,
   CommitPointers,
   Decision,
-  Nothing,
+  EmptyAnswer,
   PointerProposal,
 } from '../commands.ts';
 import type { ClusterImage } from '../image.ts';
 import { storedPartition } from '../metadata/partition-image.ts';
 import { NO_POINTER, validatePointer, hasRemotePart, pointerOf } from '../parts/archive.ts';
 import type { PointerChange } from '../parts/archive.ts';
-import { labelOf } from '../metadata/topic-image.ts';
+import { topicLabelOf } from '../metadata/topic-image.ts';
 
 /**
  * Commits the leaders' updates to their partitions' pointers, which say which records are in the
@@ -26,7 +26,7 @@ import { labelOf } from '../metadata/topic-image.ts';
 export function decideCommitPointers(
   image: ClusterImage,
   { proposals }: CommitPointers,
-): Decision<Nothing> {
+): Decision<EmptyAnswer> {
   const records = proposals
     .filter((proposal) => isCurrent(image, proposal))
     .map(({ topicId, partition, pointer }): PointerChange => ({
@@ -52,7 +52,7 @@ function isCurrent(image: ClusterImage, proposal: PointerProposal): boolean {
 export function decideChangeArchive(
   image: ClusterImage,
   { scope, record, dropsRemoteParts = false }: ChangeArchive,
-): Decision<Nothing> {
+): Decision<EmptyAnswer> {
   checkScope(image, scope);
   // A new count of a point's age must not bring the point back after it has expired.
   if (record.kind === 'pointChange' && record.countedMs > 0 && !image.points.has(record.id))
@@ -92,11 +92,11 @@ function checkAllLocal({ pointers, storedTopics }: ClusterImage): void {
   for (const [topicId, ofTopic] of pointers) {
     if (![...ofTopic.values()].some((one) => hasRemotePart(one) || one.seed)) continue;
     const topic = storedTopics.get(topicId);
-    throw remoteOnlyRefusal(topic ? labelOf(topic) : topicId);
+    throw remoteOnlyError(topic ? topicLabelOf(topic) : topicId);
   }
 }
 
-export const remoteOnlyRefusal = (topic: string): ApiError =>
+export const remoteOnlyError = (topic: string): ApiError =>
   new ApiError(
     'POLICY_VIOLATION',
     `topic "${topic}" may have records only in the present store: copy its objects to the new one, ` +

@@ -16,7 +16,7 @@ function periodMs(ageMs: number): number {
 type Dated = Pick<PointChange, 'timeMs'> & Partial<Pick<PointChange, 'countedMs'>>;
 
 /** A point that is dated in the future counts from when that was noticed. */
-export const pointAgeMs = ({ timeMs, countedMs = 0 }: Dated, nowMs: number): number =>
+export const restorePointAgeMs = ({ timeMs, countedMs = 0 }: Dated, nowMs: number): number =>
   Math.max(nowMs - timeMs, countedMs);
 
 /**
@@ -24,17 +24,15 @@ export const pointAgeMs = ({ timeMs, countedMs = 0 }: Dated, nowMs: number): num
  * time to another. Always keeps the newest point, and the newest complete one. `points` is oldest
  * first.
  */
-export function expiredPoints<Point extends Dated & Pick<PointChange, 'isRequested' | 'isPartial'>>(
-  points: readonly Point[],
-  nowMs: number,
-  retentionMs: number,
-): Point[] {
+export function expiredRestorePoints<
+  Point extends Dated & Pick<PointChange, 'isRequested' | 'isPartial'>,
+>(points: readonly Point[], nowMs: number, retentionMs: number): Point[] {
   const lastWhole = points.findLast(({ isPartial }) => !isPartial);
   let keptMs = -Infinity;
   let keptWholeMs = -Infinity;
   return points.slice(0, -1).filter((point) => {
     const { timeMs, isRequested, isPartial } = point;
-    const ageMs = pointAgeMs(point, nowMs);
+    const ageMs = restorePointAgeMs(point, nowMs);
     const period = periodMs(ageMs);
     // Keep the first restore point of each period, such as an hour. If that one is incomplete, keep
     // the period's first complete point as well.

@@ -11,13 +11,13 @@ import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import { leaderEpoch, producerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { describeRackShortage, racksOf, spansRacks } from '@relevo/base/in-sync';
+import { describeRackShortage, distinctRacksOf, spansRacks } from '@relevo/base/in-sync';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import { checkScope } from './archive-commands.ts';
 import type {
   ClusterDefaults,
   Decision,
-  Nothing,
+  EmptyAnswer,
   RestoreFromPoint,
   TopicFromPoint,
 } from '../commands.ts';
@@ -26,7 +26,7 @@ import type { ClusterImage, LiveTopic } from '../image.ts';
 import { pointerOf } from '../parts/archive.ts';
 import { ALL_BROKERS } from '../parts/broker-settings.ts';
 import { MIRROR_FIELDS, readOnlyTopic } from '../parts/mirrors.ts';
-import { sizeOf } from '../parts/schemas.ts';
+import { registrySizeOf } from '../parts/schemas.ts';
 import { placeReplicas } from '../topics/placement.ts';
 import { byLeaderRank, rackPolicyOf } from '../topics/racks.ts';
 import type { MetadataRecord, RecordKind } from '../records.ts';
@@ -37,14 +37,14 @@ import { imageToRecords } from '../metadata/snapshot.ts';
 import {
   checkNotReserved,
   checkTopicId,
-  factorOfTopic,
+  replicationFactorOfTopic,
   liveBrokers,
   newPartition,
   storageNameFor,
 } from '../topics/topic-commands.ts';
 import { topicSettings } from '../settings/topic-config.ts';
 import type { TopicSettings } from '../settings/topic-config.ts';
-import { labelOf, lastRestoreOf } from '../metadata/topic-image.ts';
+import { topicLabelOf, lastRestoreOf } from '../metadata/topic-image.ts';
 import { checkTopicName } from '../topics/topic-names.ts';
 import { FROZEN_SETTING } from '../topics/topic-state.ts';
 
@@ -67,7 +67,7 @@ export function decideRestoreFromPoint(
   image: ClusterImage,
   { scope, topics: stored, cluster, seed }: RestoreFromPoint,
   defaults: ClusterDefaults,
-): Decision<Nothing> {
+): Decision<EmptyAnswer> {
   checkScope(image, scope);
   const racksMax = restoredRacksMax(image, defaults.topic);
   const topics = stored.map((topic) => {
@@ -121,7 +121,7 @@ export function decideRestoreFromPoint(
  * Combines metadata records into one controller decision. It may be written as several entries of
  * the metadata log, but each element of `groups` stays within one entry.
  */
-function inEntries(groups: readonly (readonly MetadataRecord[])[]): Decision<Nothing> {
+function inEntries(groups: readonly (readonly MetadataRecord[])[]): Decision<EmptyAnswer> {
   const splits: number[] = [];
   let count = 0;
   let bytes = 0;
@@ -139,7 +139,9 @@ function inEntries(groups: readonly (readonly MetadataRecord[])[]): Decision<Not
 function bytesOf(record: MetadataRecord): number {
   if (record.kind === 'topicTimeline') return JSON.stringify(record).length;
   if (record.kind === 'mirrorEntry') return RECORD_BYTES + record.definition.length;
-  return record.kind === 'schemaEntry' || 'subject' in record ? sizeOf(record) : RECORD_BYTES;
+  return record.kind === 'schemaEntry' || 'subject' in record
+    ? registrySizeOf(record)
+    : RECORD_BYTES;
 }
 
 /**
@@ -152,10 +154,10 @@ const restoredMirrors = (source: ClusterImage): MetadataRecord[] =>
     .map((record) => (record.kind === 'mirrorEntry' ? { ...record, isPaused: true } : record));
 
 export function checkEmpty({ storedTopics, archive, schemas }: ClusterImage): void {
-  const topic = [...storedTopics.values()].find((stored) => labelOf(stored) !== AUDIT_TOPIC);
+  const topic = [...storedTopics.values()].find((stored) => topicLabelOf(stored) !== AUDIT_TOPIC);
   if (topic === undefined && !archive?.restoredFrom && schemas.size === 0) return;
   const other = archive?.restoredFrom ? 'was restored before' : 'has schemas';
-  const what = topic === undefined ? other : `has the topic "${labelOf(topic)}"`;
+  const what = topic === undefined ? other : `has the topic "${topicLabelOf(topic)}"`;
   throw new ApiError(
     'POLICY_VIOLATION',
     `a restore overwrites nothing, and this cluster ${what}: start one with empty data directories and keep clients ` +
@@ -168,10 +170,10 @@ export function checkEmpty({ storedTopics, archive, schemas }: ClusterImage): vo
  * restored. Topics and schemas left by an interrupted restore are ignored. Such a restore shows in
  * the topics' paused retention, and in a very high producer id counter.
  */
-export function isUnused(image: ClusterImage): boolean {
+export function isClusterUnused(image: ClusterImage): boolean {
   if (image.archive?.restoredFrom || image.deletedTopics.size > 0) return false;
   for (const topic of image.storedTopics.values())
-    if (labelOf(topic) !== AUDIT_TOPIC && pointerOf(image, topic.id, 0).pausedUntilMs === 0)
+    if (topicLabelOf(topic) !== AUDIT_TOPIC && pointerOf(image, topic.id, 0).pausedUntilMs === 0)
       return false;
   return image.schemas.size === 0 || image.nextProducerId >= PRODUCER_IDS_PASSED;
 }
@@ -188,8 +190,8 @@ export function checkNew(
   throw new ApiError('TOPIC_ALREADY_EXISTS', message);
 }
 
-export const restoredFactor = (image: ClusterImage, source: LiveTopic): number =>
-  Math.min(factorOfTopic(source), liveBrokers(image).length);
+export const restoredReplicationFactor = (image: ClusterImage, source: LiveTopic): number =>
+  Math.min(replicationFactorOfTopic(source), liveBrokers(image).length);
 
 /**
  * The highest `min.insync.racks` that a restored topic may keep: the number of racks with live
@@ -197,7 +199,7 @@ export const restoredFactor = (image: ClusterImage, source: LiveTopic): number =
  */
 export function restoredRacksMax(image: ClusterImage, defaults: TopicSettings): number {
   const live = liveBrokers(image).map(({ id }) => id);
-  return Math.max(racksOf(live, image).length, defaults.minInsyncRacks);
+  return Math.max(distinctRacksOf(live, image).length, defaults.minInsyncRacks);
 }
 
 /**
@@ -295,7 +297,7 @@ function placement(
       racks.minRacks,
       topicSettings(source.config, defaults.topic).minInsyncRacks,
     );
-    const factor = restoredFactor(image, source);
+    const factor = restoredReplicationFactor(image, source);
     counts.set(factor, (counts.get(factor) ?? 0) + source.partitions.length);
   }
   return new Map(
@@ -332,7 +334,7 @@ function topicRecords(
   for (const [setting, value] of config)
     records.push({ kind: 'topicSetting', topicId, name: setting, value });
   const racks = rackPolicyOf(image, topicSettings(config, defaults.topic));
-  const free = placed.get(restoredFactor(image, source));
+  const free = placed.get(restoredReplicationFactor(image, source));
   for (const [partition, before] of partitions.entries()) {
     const replicas = defined(free?.pop(), 'the replicas of a restored partition');
     if (!spansRacks(replicas, racks)) {

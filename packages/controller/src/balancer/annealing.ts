@@ -4,10 +4,10 @@
  * tries random swaps, and accepts even some that make the balance worse. The result is used only if
  * disk usage is even, and either was uneven before or now needs fewer replicas to be copied.
  */
-import { isUneven, meanOf } from './evening.ts';
+import { isUnbalanced, meanOf } from './evening.ts';
 import type { Tolerance } from './evening.ts';
-import { costOf } from './layout.ts';
-import type { Broker, Layout, Replica, Steps } from './layout.ts';
+import { moveCostOf } from './layout.ts';
+import type { Broker, ReplicaLayout, Replica, Steps } from './layout.ts';
 
 /** The most random swaps of replicas between brokers that simulated annealing tries. */
 const TRIES = 100_000;
@@ -31,14 +31,18 @@ const WEIGHT = { first: 2, last: 200 } as const;
  * It aims to copy hardly more than `fewest` replicas: the number that the rebalance would copy if
  * disk usage did not matter.
  */
-export function* anneal(layout: Layout, tolerance: Tolerance, fewest: number): Steps {
+export function* annealPlacement(
+  layout: ReplicaLayout,
+  tolerance: Tolerance,
+  fewest: number,
+): Steps {
   const { serving, partitions } = layout;
   if (fewest === 0 || partitions.length > PARTITIONS_MAX || isHopeless(layout, tolerance)) return;
   const replicas = serving.flatMap(({ movable }) => movable);
   const places = (): Map<Replica, Broker> => new Map(replicas.map((one) => [one, one.broker]));
   const most = (): number => Math.max(...serving.map(({ bytes }) => bytes));
   const copiesIfEven = (): number =>
-    isUneven(most(), Math.min(...serving.map(({ bytes }) => bytes)), tolerance)
+    isUnbalanced(most(), Math.min(...serving.map(({ bytes }) => bytes)), tolerance)
       ? Infinity
       : layout.copies;
   let best = { copies: copiesIfEven(), places: places() };
@@ -68,7 +72,7 @@ export function* anneal(layout: Layout, tolerance: Tolerance, fewest: number): S
     const before = outside(source.bytes) + outside(target.bytes);
     const after = outside(source.bytes - shift) + outside(target.bytes + shift);
     const weight = WEIGHT.first * (WEIGHT.last / WEIGHT.first) ** (tried / TRIES);
-    const copies = costOf(out, target) + (back === undefined ? 0 : costOf(back, source));
+    const copies = moveCostOf(out, target) + (back === undefined ? 0 : moveCostOf(back, source));
     if (copies + weight * (after - before) > -TEMPERATURE * Math.log(random())) continue;
     if (!layout.canMove(out, target) || (back && !layout.canMove(back, source))) continue;
     layout.move(out, target, 'balance');
@@ -90,14 +94,14 @@ export function* anneal(layout: Layout, tolerance: Tolerance, fewest: number): S
  * Whether simulated annealing has no chance to balance the brokers: rack or disk constraints keep
  * their replica counts uneven, or the partition sizes allow no even spread of bytes.
  */
-function isHopeless(layout: Layout, tolerance: Tolerance): boolean {
+function isHopeless(layout: ReplicaLayout, tolerance: Tolerance): boolean {
   const counts = layout.serving.map(({ replicas }) => replicas);
   const sizes = layout.partitions.map(({ bytes }) => bytes);
   const [few, many] = [Math.min(...counts), Math.max(...counts)];
   const [small, large] = [Math.min(...sizes), Math.max(...sizes)];
   const fullestAtLeast = Math.max(many * small, large + (few - 1) * small);
   const emptiestAtMost = Math.min(few * large, meanOf(layout, 'bytes'));
-  return many - few > 1 || isUneven(fullestAtLeast, emptiestAtMost, tolerance);
+  return many - few > 1 || isUnbalanced(fullestAtLeast, emptiestAtMost, tolerance);
 }
 
 /**

@@ -13,7 +13,7 @@ import type { TopicSettings } from '../settings/topic-config.ts';
 
 const REASONS_MAX = 20;
 
-export interface StopQuestion {
+export interface CanStopQuery {
   readonly id: BrokerId;
   readonly voters: readonly { readonly id: number; readonly isUp: boolean }[];
   readonly topicDefaults: TopicSettings;
@@ -23,7 +23,7 @@ export interface StopQuestion {
  * Lists what would become unavailable if the node stopped now; an empty list means that it can
  * stop. Throws BROKER_ID_NOT_REGISTERED if the node is neither a broker nor a voter.
  */
-export function reasonsNotToStop(image: ClusterImage, question: StopQuestion): string[] {
+export function reasonsNotToStop(image: ClusterImage, question: CanStopQuery): string[] {
   const { id, voters, topicDefaults } = question;
   const voter = voters.find((one) => one.id === id);
   if (voter === undefined) registeredBroker(image, id);

@@ -11,18 +11,18 @@
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { registeredBroker, removalRecords } from '../brokers/broker-removal.ts';
-import { decided } from '../commands.ts';
+import { decisionOf } from '../commands.ts';
 import type {
   AlterBalancer,
   DecommissionBroker,
   Decision,
-  Nothing,
+  EmptyAnswer,
   RetireBroker,
 } from '../commands.ts';
 import { isEligible } from '../image.ts';
 import type { ClusterImage } from '../image.ts';
 import { checkMovesLevel } from '../moves/move-commands.ts';
-import type { Plan } from './plan.ts';
+import type { BalancingPlan } from './plan.ts';
 
 /**
  * Throws if the broker cannot be emptied. `plan` must have been made as if the broker were already
@@ -30,7 +30,7 @@ import type { Plan } from './plan.ts';
  */
 export function checkDecommission(
   image: ClusterImage,
-  plan: Plan,
+  plan: BalancingPlan,
   { brokerId, force }: { readonly brokerId: BrokerId; readonly force: boolean },
 ): void {
   const stays = (id: BrokerId): boolean =>
@@ -54,27 +54,27 @@ export const cannotDecommission = (id: BrokerId, why: string): ApiError =>
 export function decideDecommission(
   image: ClusterImage,
   { brokerId, isActive }: DecommissionBroker,
-): Decision<Nothing> {
+): Decision<EmptyAnswer> {
   checkMovesLevel(image);
   registeredBroker(image, brokerId);
   const isDone = image.decommissioning.has(brokerId) === isActive;
-  return decided(isDone ? [] : [{ kind: 'brokerDecommission', brokerId, isActive }]);
+  return decisionOf(isDone ? [] : [{ kind: 'brokerDecommission', brokerId, isActive }]);
 }
 
 /** Removes an emptied broker from the cluster, unless its decommission was cancelled meanwhile. */
 export function decideRetirement(
   image: ClusterImage,
   { brokerId }: RetireBroker,
-): Decision<Nothing> {
-  if (!image.decommissioning.has(brokerId)) return decided([]);
-  return decided(removalRecords(image, registeredBroker(image, brokerId)));
+): Decision<EmptyAnswer> {
+  if (!image.decommissioning.has(brokerId)) return decisionOf([]);
+  return decisionOf(removalRecords(image, registeredBroker(image, brokerId)));
 }
 
 export function decideAlterBalancer(
   image: ClusterImage,
   { change, ifRebalance = image.balancer.rebalance }: AlterBalancer,
-): Decision<Nothing> {
+): Decision<EmptyAnswer> {
   checkMovesLevel(image);
-  if (ifRebalance !== image.balancer.rebalance) return decided([]);
-  return decided([{ kind: 'balancerChange', ...image.balancer, ...change }]);
+  if (ifRebalance !== image.balancer.rebalance) return decisionOf([]);
+  return decisionOf([{ kind: 'balancerChange', ...image.balancer, ...change }]);
 }

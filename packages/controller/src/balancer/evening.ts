@@ -6,8 +6,8 @@
  * remaining difference in disk usage, brokers swap large replicas for small ones.
  */
 import type { StoredTopic } from '../image.ts';
-import { costOf, lowest } from './layout.ts';
-import type { Broker, Layout, Replica, Steps } from './layout.ts';
+import { moveCostOf, minBy } from './layout.ts';
+import type { Broker, ReplicaLayout, Replica, Steps } from './layout.ts';
 import { largestFirst } from './repairs.ts';
 
 /** Two brokers' loads count as balanced if they differ by at most `least`, or `share` times the smaller load. */
@@ -16,7 +16,7 @@ export interface Tolerance {
   readonly least: number;
 }
 
-export const isUneven = (more: number, less: number, { share, least }: Tolerance): boolean =>
+export const isUnbalanced = (more: number, less: number, { share, least }: Tolerance): boolean =>
   more - less > Math.max(least, share * less);
 
 /**
@@ -34,7 +34,7 @@ const GAIN_MIN = 0.05;
  */
 const OFF_MEAN = 0.04;
 
-export function* evenReplicas(layout: Layout, tolerance: Tolerance): Steps {
+export function* balanceReplicaCounts(layout: ReplicaLayout, tolerance: Tolerance): Steps {
   const mean = { replicas: meanOf(layout, 'replicas'), bytes: meanOf(layout, 'bytes') };
   /**
    * Returns the ideal size of a replica to move to or from the broker. For example, a broker that
@@ -44,24 +44,24 @@ export function* evenReplicas(layout: Layout, tolerance: Tolerance): Steps {
     (bytes - mean.bytes) / (replicas - mean.replicas || 1);
   yield* giveAndTake(layout, {
     order: (a, b) => a.replicas - b.replicas || a.bytes - b.bytes,
-    isUneven: (source, target) => isUneven(source.replicas, target.replicas, tolerance),
+    isUneven: (source, target) => isUnbalanced(source.replicas, target.replicas, tolerance),
     give(source, target) {
       const size = (sizeFor(source) + sizeFor(target)) / 2;
-      const best = lowest(sampleOf(layout, source, target), (replica) => {
+      const best = minBy(sampleOf(layout, source, target), (replica) => {
         const { topic, bytes } = replica.partition;
         const share =
           (topic.partitions.length * replica.partition.replicas.length) / layout.serving.length;
         const isSurplus = (source.topics.get(topic) ?? 0) > share;
         const isWanted = (target.topics.get(topic) ?? 0) < share;
         const spreads = Number(isSurplus) + Number(isWanted);
-        return [costOf(replica, target), -spreads, Math.abs(bytes - size)];
+        return [moveCostOf(replica, target), -spreads, Math.abs(bytes - size)];
       });
       if (best !== undefined) layout.move(best, target, 'balance');
     },
   });
 }
 
-export function* evenBytes(layout: Layout, tolerance: Tolerance): Steps {
+export function* balanceDiskUsage(layout: ReplicaLayout, tolerance: Tolerance): Steps {
   const mean = meanOf(layout, 'bytes');
   // First even out disk usage without adding reassignments: where the plan already moves a replica
   // between two brokers, move a larger or smaller replica instead.
@@ -70,7 +70,7 @@ export function* evenBytes(layout: Layout, tolerance: Tolerance): Steps {
     Math.min(heavy.bytes - light.bytes, Math.max(heavy.bytes - mean, mean - light.bytes)) >
       OFF_MEAN * mean;
   const mustPay = (heavy: Broker, light: Broker): boolean =>
-    isUneven(heavy.bytes, light.bytes, tolerance);
+    isUnbalanced(heavy.bytes, light.bytes, tolerance);
   for (const [isFree, isApart] of [
     [true, mayChoose],
     [false, mustPay],
@@ -119,7 +119,7 @@ interface Measure {
   readonly give: (source: Broker, target: Broker) => void;
 }
 
-function* giveAndTake(layout: Layout, measure: Measure): Steps {
+function* giveAndTake(layout: ReplicaLayout, measure: Measure): Steps {
   const { serving } = layout;
   /**
    * Maps each broker that may still give replicas away to its dead ends: the brokers and racks that
@@ -146,7 +146,7 @@ function* giveAndTake(layout: Layout, measure: Measure): Steps {
 }
 
 /** Returns a sample of a broker's replicas that could be reassigned to `target`. Empty only if there are none. */
-function sampleOf(layout: Layout, { movable }: Broker, target: Broker): Replica[] {
+function sampleOf(layout: ReplicaLayout, { movable }: Broker, target: Broker): Replica[] {
   const stride = STRIDE % movable.length;
   const sample: Replica[] = [];
   for (let at = 0; at < movable.length && sample.length < SAMPLE; at++) {
@@ -171,7 +171,7 @@ interface Pair {
  * for replicas of the emptier broker, the smallest first.
  */
 function swap(
-  layout: Layout,
+  layout: ReplicaLayout,
   pair: Pair,
   large: readonly Replica[],
   small: readonly Replica[],
@@ -187,7 +187,7 @@ function swap(
    */
   const isWorthIt = (out: Replica, back: Replica | undefined): boolean => {
     if (back === undefined && heavy.replicas <= light.replicas) return false;
-    if (isFree && costOf(out, light) + (back === undefined ? 0 : costOf(back, heavy)) > 0)
+    if (isFree && moveCostOf(out, light) + (back === undefined ? 0 : moveCostOf(back, heavy)) > 0)
       return false;
     const shift = bytesOf(out) - bytesOf(back);
     const gain = Math.min(shift, heavy.bytes - light.bytes - shift);
@@ -225,7 +225,7 @@ function swap(
       if (isWorthIt(out, back)) swaps.push([out, back]);
     }
   }
-  const best = lowest(swaps, ([out, back]) => [Math.abs(bytesOf(out) - bytesOf(back) - wanted)]);
+  const best = minBy(swaps, ([out, back]) => [Math.abs(bytesOf(out) - bytesOf(back) - wanted)]);
   if (best !== undefined) carryOut(...best);
 }
 
@@ -233,12 +233,17 @@ function swap(
  * The replicas of the source that can go to the target, the largest first. With `isFree`, only
  * those whose move adds the least copying to the plan.
  */
-function offerOf(layout: Layout, source: Broker, target: Broker, isFree: boolean): Replica[] {
+function offerOf(
+  layout: ReplicaLayout,
+  source: Broker,
+  target: Broker,
+  isFree: boolean,
+): Replica[] {
   const all = source.movable.filter((replica) => layout.canMove(replica, target));
   if (!isFree) return largestFirst(all);
-  const cheapest = all.reduce((cost, replica) => Math.min(cost, costOf(replica, target)), 1);
-  return largestFirst(all.filter((replica) => costOf(replica, target) === cheapest));
+  const cheapest = all.reduce((cost, replica) => Math.min(cost, moveCostOf(replica, target)), 1);
+  return largestFirst(all.filter((replica) => moveCostOf(replica, target) === cheapest));
 }
 
-export const meanOf = ({ serving }: Layout, what: 'replicas' | 'bytes'): number =>
+export const meanOf = ({ serving }: ReplicaLayout, what: 'replicas' | 'bytes'): number =>
   serving.reduce((sum, broker) => sum + broker[what], 0) / serving.length;

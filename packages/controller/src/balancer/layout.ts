@@ -70,7 +70,7 @@ export interface Replica {
  * Disk usage thresholds, as fractions. Replicas are moved off a disk above `filling`, but onto it
  * only up to the lower `balanced`, so that they do not move back and forth.
  */
-export const DISK_USE = {
+export const DISK_USAGE_THRESHOLDS = {
   /**
    * Balancing may fill a disk up to this fraction. A disk that is too full is drained down to it.
    */
@@ -81,7 +81,7 @@ export const DISK_USE = {
   max: 0.9,
 } as const;
 
-export class Layout {
+export class ReplicaLayout {
   /** The brokers that can accept replicas. The planner sorts this list in place. */
   readonly serving: Broker[];
   readonly partitions: Partition[] = [];
@@ -170,12 +170,16 @@ export class Layout {
    * Whether the target may host the replica, and has room for it. Replicas that are planned to
    * leave the target free no room, because their moves may finish last.
    */
-  fits(replica: Replica, target: Broker, diskUse: number = DISK_USE.balanced): boolean {
+  fits(
+    replica: Replica,
+    target: Broker,
+    diskUse: number = DISK_USAGE_THRESHOLDS.balanced,
+  ): boolean {
     const { partition } = replica;
     this.#steps++;
     if (!mayHost(replica, target)) return false;
-    if (partition.from.includes(target.id) && diskUse === DISK_USE.max) return true;
-    return target.arrivingBytes + partition.bytes <= roomOf(target.disk, diskUse);
+    if (partition.from.includes(target.id) && diskUse === DISK_USAGE_THRESHOLDS.max) return true;
+    return target.arrivingBytes + partition.bytes <= spareDiskBytesOf(target.disk, diskUse);
   }
 
   canMove(replica: Replica, target: Broker): boolean {
@@ -234,10 +238,11 @@ export function leavesPreferredRack(
  * `diskUse`; negative if it is fuller already. On a disk that other programs have mostly filled, as
  * on a laptop, replicas may instead use about half of the remaining space.
  */
-export function roomOf(disk: BrokerLoad | undefined, diskUse: number): number {
+export function spareDiskBytesOf(disk: BrokerLoad | undefined, diskUse: number): number {
   if (disk === undefined) return Infinity;
   const { diskBytes, freeBytes, reserveBytes, logBytes } = disk;
-  const ofRest = (0.5 + diskUse - DISK_USE.balanced) * (freeBytes + logBytes) - logBytes;
+  const ofRest =
+    (0.5 + diskUse - DISK_USAGE_THRESHOLDS.balanced) * (freeBytes + logBytes) - logBytes;
   const room = Math.max(freeBytes - (1 - diskUse) * diskBytes, ofRest);
   return Math.min(room, freeBytes - reserveBytes);
 }
@@ -246,12 +251,12 @@ export function roomOf(disk: BrokerLoad | undefined, diskUse: number): number {
  * How the number of replicas to copy changes if the plan puts this replica on `target`: +1, 0 or
  * -1. It is -1 if a replica that was to be copied returns to a broker that already has the data.
  */
-export function costOf({ partition: { from }, broker }: Replica, target: Broker): number {
+export function moveCostOf({ partition: { from }, broker }: Replica, target: Broker): number {
   return Number(from.includes(broker.id)) - Number(from.includes(target.id));
 }
 
 /** Returns the item with the lowest sort key. Keys are compared lexicographically: [1, 9] is below [2, 0]. */
-export function lowest<Item>(
+export function minBy<Item>(
   items: Iterable<Item>,
   keyOf: (item: Item) => readonly number[],
 ): Item | undefined {

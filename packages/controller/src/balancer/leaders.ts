@@ -8,10 +8,10 @@
 import { defined } from '@relevo/base/assert';
 import type { StoredTopic } from '../image.ts';
 import { leaderRank } from '../topics/racks.ts';
-import { isUneven } from './evening.ts';
+import { isUnbalanced } from './evening.ts';
 import type { Tolerance } from './evening.ts';
-import { lowest } from './layout.ts';
-import type { Broker, Layout, Partition, Replica, Steps } from './layout.ts';
+import { minBy } from './layout.ts';
+import type { Broker, ReplicaLayout, Partition, Replica, Steps } from './layout.ts';
 
 /**
  * How many candidate partitions the balancer compares when it picks a leadership to transfer from
@@ -27,8 +27,8 @@ interface Leader {
   readonly offers: Map<Leader, Set<Partition>>;
 }
 
-export function* evenLeaders(
-  layout: Layout,
+export function* balanceLeaders(
+  layout: ReplicaLayout,
   tolerance: Tolerance,
   mayReorder: (partition: Partition) => boolean,
 ): Steps {
@@ -75,17 +75,17 @@ export function* evenLeaders(
     if (partition.reason === undefined || !mayReorder(partition)) continue;
     const ofTopic = (leader: Leader): number => leader.topics.get(partition.topic) ?? 0;
     const candidates = candidatesOf(partition).flatMap(({ broker }) => leaders.get(broker) ?? []);
-    const best = lowest(candidates, (leader) => [ofTopic(leader), leader.count]);
+    const best = minBy(candidates, (leader) => [ofTopic(leader), leader.count]);
     const [first] = candidates;
     if (first && best && ofTopic(first) > ofTopic(best) + 1) lead(partition, best);
   }
 
   const sources = new Set(leaders.values());
   for (;;) {
-    const source = lowest(sources, (leader) => [-leader.count]);
-    const fewest = lowest(leaders.values(), (leader) => [leader.count]);
+    const source = minBy(sources, (leader) => [-leader.count]);
+    const fewest = minBy(leaders.values(), (leader) => [leader.count]);
     if (source === undefined || fewest === undefined) return;
-    if (!isUneven(source.count, fewest.count, tolerance)) return;
+    if (!isUnbalanced(source.count, fewest.count, tolerance)) return;
     const chain = yield* chainFrom(source, tolerance);
     if (chain.length === 0) sources.delete(source);
     for (const [from, to] of chain) lead(bestOffer(from, to), to);
@@ -110,13 +110,13 @@ function candidatesOf({ replicas, racks }: Partition): readonly Replica[] {
 function* chainFrom(source: Leader, tolerance: Tolerance): Steps<[Leader, Leader][]> {
   const chains = new Map<Leader, [Leader, Leader][]>([[source, []]]);
   for (const [from, chain] of chains) {
-    const end = lowest(from.offers, ([to, [first]]) => [
-      isUneven(source.count, to.count, tolerance) ? 0 : 1,
+    const end = minBy(from.offers, ([to, [first]]) => [
+      isUnbalanced(source.count, to.count, tolerance) ? 0 : 1,
       first?.reason === undefined ? 1 : 0,
       to.count,
     ])?.[0];
     yield from.offers.size;
-    if (end !== undefined && isUneven(source.count, end.count, tolerance)) {
+    if (end !== undefined && isUnbalanced(source.count, end.count, tolerance)) {
       return [...chain, [from, end]];
     }
     for (const to of from.offers.keys()) {
@@ -134,7 +134,7 @@ function* chainFrom(source: Leader, tolerance: Tolerance): Steps<[Leader, Leader
 function bestOffer(from: Leader, to: Leader): Partition {
   const sample: Partition[] = [];
   for (const partition of from.offers.get(to) ?? []) if (sample.push(partition) === SAMPLE) break;
-  const best = lowest(sample, ({ reason, topic }) => [
+  const best = minBy(sample, ({ reason, topic }) => [
     reason === undefined ? 1 : 0,
     (to.topics.get(topic) ?? 0) - (from.topics.get(topic) ?? 0),
   ]);

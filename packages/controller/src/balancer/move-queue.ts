@@ -6,12 +6,12 @@ import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { ClusterLoad } from '../brokers/cluster-load.ts';
 import { isEligible } from '../image.ts';
 import type { ClusterImage, PartitionImage } from '../image.ts';
-import { addingOf, targetOf } from '../moves/moves.ts';
+import { addingReplicasOf, targetReplicasOf } from '../moves/moves.ts';
 import { fullDelta } from '../replay.ts';
 import type { MetadataDelta } from '../replay.ts';
-import { labelOf } from '../metadata/topic-image.ts';
-import { DISK_USE, roomOf } from './layout.ts';
-import { canCopy, emptiesBroker, isBalancers } from './plan.ts';
+import { topicLabelOf } from '../metadata/topic-image.ts';
+import { DISK_USAGE_THRESHOLDS, spareDiskBytesOf } from './layout.ts';
+import { canCopy, emptiesBroker, isBalancerMove } from './plan.ts';
 import type { PlannedMove } from './plan.ts';
 
 /**
@@ -40,11 +40,11 @@ export class MoveQueue {
     for (const { topic, partition, before, after } of delta.partitions) {
       if (before?.move === undefined && after.move === undefined) continue;
       const key = `${topic.id} ${partition}`;
-      if (after.move === undefined || !isBalancers(after.move)) this.running.delete(key);
+      if (after.move === undefined || !isBalancerMove(after.move)) this.running.delete(key);
       else
         this.running.set(key, {
           topicId: topic.id,
-          topic: labelOf(topic),
+          topic: topicLabelOf(topic),
           partition,
           state: after,
         });
@@ -69,7 +69,7 @@ export class MoveQueue {
       }
     };
     for (const { state } of this.running.values()) {
-      const targets = addingOf(state).filter(
+      const targets = addingReplicasOf(state).filter(
         (id) => isEligible(image, id) && !state.isr.includes(id),
       );
       // A reassignment that copies nothing now, for example because it waits for a broker that is
@@ -89,7 +89,7 @@ export class MoveQueue {
       if (involved.some((id) => (busy.get(id) ?? 0) >= perBroker)) return true;
       const canTake = (id: BrokerId): boolean =>
         isEligible(image, id) &&
-        move.bytes / targets.length <= roomOf(load.broker(id), DISK_USE.max);
+        move.bytes / targets.length <= spareDiskBytesOf(load.broker(id), DISK_USAGE_THRESHOLDS.max);
       if (canCopy(state) && isAsPlanned(state, move) && targets.every(canTake)) {
         occupy(involved, emptiesBroker(move));
         taken.push(move);
@@ -103,5 +103,5 @@ export class MoveQueue {
 /** Whether the partition is still as the plan assumed. A user may have moved it since. */
 function isAsPlanned(state: PartitionImage, move: PlannedMove): boolean {
   const isFixed = state.placedByHand === true || state.move !== undefined;
-  return targetOf(state).join() === move.from.join() && (emptiesBroker(move) || !isFixed);
+  return targetReplicasOf(state).join() === move.from.join() && (emptiesBroker(move) || !isFixed);
 }

@@ -20,19 +20,19 @@ import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { BrokerLoad, ClusterLoad } from '../brokers/cluster-load.ts';
 import { isEligible, isNeverLed } from '../image.ts';
 import type { ClusterImage, PartitionImage } from '../image.ts';
-import { addingOf, targetOf } from '../moves/moves.ts';
+import { addingReplicasOf, targetReplicasOf } from '../moves/moves.ts';
 import type { Move, MoveReason } from '../parts/assignment.ts';
 import { byLeaderRank, rackPolicyOf } from '../topics/racks.ts';
 import { topicSettings } from '../settings/topic-config.ts';
 import type { TopicSettings } from '../settings/topic-config.ts';
-import { isHiddenTopic, labelOf } from '../metadata/topic-image.ts';
-import { anneal } from './annealing.ts';
-import { evenBytes, evenReplicas } from './evening.ts';
+import { isHiddenTopic, topicLabelOf } from '../metadata/topic-image.ts';
+import { annealPlacement } from './annealing.ts';
+import { balanceDiskUsage, balanceReplicaCounts } from './evening.ts';
 import type { Tolerance } from './evening.ts';
-import { DISK_USE, Layout, mayHost, roomOf } from './layout.ts';
+import { DISK_USAGE_THRESHOLDS, ReplicaLayout, mayHost, spareDiskBytesOf } from './layout.ts';
 import type { Broker, Partition, Replica, Steps } from './layout.ts';
-import { evenLeaders } from './leaders.ts';
-import { evacuate, excessOf, relieveDisks, spreadOverRacks } from './repairs.ts';
+import { balanceLeaders } from './leaders.ts';
+import { evacuate, excessBytesOf, relieveDisks, spreadOverRacks } from './repairs.ts';
 
 export interface Tolerances {
   /** How far the brokers' numbers of replicas, and of preferred leaders, may differ. */
@@ -44,7 +44,7 @@ export interface Tolerances {
  * How much the brokers' replica counts and disk usage may still differ after a rebalance. Disk
  * usage should differ by at most 10 %; aiming for 9 % leaves a margin for outdated size reports.
  */
-export const EVEN: Tolerances = {
+export const TARGET_TOLERANCES: Tolerances = {
   count: { share: 0, least: 1 },
   bytes: { share: 0.09, least: 8 * 2 ** 20 },
 };
@@ -53,7 +53,7 @@ export const EVEN: Tolerances = {
  * Within these tolerances, the balancer starts no rebalance by itself: new topics and ordinary
  * growth cause no reassignments.
  */
-export const EVEN_ENOUGH: Tolerances = {
+export const TRIGGER_TOLERANCES: Tolerances = {
   count: { share: 0.2, least: 3 },
   bytes: { share: 0.3, least: 2 ** 30 },
 };
@@ -98,31 +98,31 @@ export interface PlannedMove {
  * A reason why the balancer cannot reassign all replicas away from a broker. With the kind `racks`,
  * it could, but the partitions would then span fewer racks.
  */
-export interface Obstacle {
+export interface EvacuationObstacle {
   readonly brokerId: BrokerId;
   readonly kind: 'leader' | 'brokers' | 'minRacks' | 'room' | 'racks';
   /** A message for the operator that names one affected partition, and says what to do. */
   readonly text: string;
 }
 
-export interface Plan {
+export interface BalancingPlan {
   /**
    * The planned partition reassignments. Urgent ones come before those that only improve the
    * balance.
    */
   readonly moves: readonly PlannedMove[];
   /** The reasons why the plan cannot move all replicas off the decommissioned or lost brokers. */
-  readonly obstacles: readonly Obstacle[];
+  readonly obstacles: readonly EvacuationObstacle[];
   /** Messages for the operator about what the plan does not fix: full disks, and manually assigned partitions. */
   readonly notes: readonly string[];
 }
 
-export function* plan(request: PlanRequest): Steps<Plan> {
+export function* planBalancing(request: PlanRequest): Steps<BalancingPlan> {
   const { layout, leaving } = yield* layoutOf(request);
   const obstacles = yield* emptyBrokers(layout, leaving, request);
   // Even out the brokers' replica counts. At this point, only replicas that must leave a
   // decommissioned or lost broker anyway may be moved.
-  yield* evenReplicas(layout, EVEN.count);
+  yield* balanceReplicaCounts(layout, TARGET_TOLERANCES.count);
   const { tolerances } = request;
   for (const { isFixed, replicas } of tolerances === undefined ? [] : layout.partitions) {
     for (const replica of isFixed ? [] : replicas) {
@@ -130,19 +130,19 @@ export function* plan(request: PlanRequest): Steps<Plan> {
     }
     yield layout.steps(1);
   }
-  const { count, bytes } = tolerances ?? EVEN;
+  const { count, bytes } = tolerances ?? TARGET_TOLERANCES;
   for (let pass = 0, moves = -1; pass < PASSES_MAX && layout.moves > moves; pass++) {
     moves = layout.moves;
     yield* spreadOverRacks(layout);
     yield* relieveDisks(layout);
-    yield* evenReplicas(layout, count);
+    yield* balanceReplicaCounts(layout, count);
     const { copies } = layout;
-    yield* evenBytes(layout, bytes);
-    if (pass === 0 && tolerances !== undefined) yield* anneal(layout, bytes, copies);
+    yield* balanceDiskUsage(layout, bytes);
+    if (pass === 0 && tolerances !== undefined) yield* annealPlacement(layout, bytes, copies);
   }
   const isFree = ({ reason }: Partition): boolean =>
     tolerances !== undefined || reason !== undefined;
-  yield* evenLeaders(layout, count, (partition) => !partition.isFixed && isFree(partition));
+  yield* balanceLeaders(layout, count, (partition) => !partition.isFixed && isFree(partition));
   return { moves: yield* movesOf(layout), obstacles, notes: notesOn(layout) };
 }
 
@@ -150,15 +150,15 @@ export function* plan(request: PlanRequest): Steps<Plan> {
  * Rounds a broker's log size and free space, to hide changes that are too small to call for a
  * rebalance. The balancer skips planning while these values and the metadata stay the same.
  */
-export const roughLoadOf = (load: BrokerLoad | undefined): readonly number[] =>
+export const roundedLoadOf = (load: BrokerLoad | undefined): readonly number[] =>
   load === undefined
     ? []
     : [
-        Math.floor((16 * load.logBytes) / EVEN_ENOUGH.bytes.least),
-        Math.floor((100 * roomOf(load, DISK_USE.filling)) / load.diskBytes),
+        Math.floor((16 * load.logBytes) / TRIGGER_TOLERANCES.bytes.least),
+        Math.floor((100 * spareDiskBytesOf(load, DISK_USAGE_THRESHOLDS.filling)) / load.diskBytes),
       ];
 
-export const isBalancers = ({ reason }: Move): boolean =>
+export const isBalancerMove = ({ reason }: Move): boolean =>
   reason !== 'user' && reason !== 'replication-factor' && reason !== 'cancel';
 
 /**
@@ -174,7 +174,7 @@ export const canCopy = (partition: PartitionImage): boolean =>
 
 function* layoutOf(
   request: PlanRequest,
-): Steps<{ layout: Layout; leaving: ReadonlyMap<Broker, readonly Replica[]> }> {
+): Steps<{ layout: ReplicaLayout; leaving: ReadonlyMap<Broker, readonly Replica[]> }> {
   const { image, load, decommissioning, lost, rebuilds } = request;
   const brokers = new Map<BrokerId, Broker>();
   for (const { id, rack } of [...image.brokers.values()].sort((a, b) => a.id - b.id)) {
@@ -192,7 +192,7 @@ function* layoutOf(
     });
   }
   const brokerOf = (id: BrokerId): Broker => defined(brokers.get(id), 'a replica has a broker');
-  const layout = new Layout(
+  const layout = new ReplicaLayout(
     [...brokers.values()].filter(({ id }) => isEligible(image, id) && !decommissioning.has(id)),
   );
   const leaving = new Map<Broker, Replica[]>(
@@ -203,7 +203,7 @@ function* layoutOf(
     for (const [number, state] of topic.partitions.entries()) {
       const { move, placedByHand = false } = state;
       const bytes = load.partition(topic.id, number)?.bytes ?? 0;
-      const [from, current] = [move?.from ?? state.replicas, targetOf(state)];
+      const [from, current] = [move?.from ?? state.replicas, targetReplicasOf(state)];
       const isHidden = isHiddenTopic(topic);
       if (isHidden && move === undefined && !current.some((id) => leaving.has(brokerOf(id)))) {
         for (const id of current) brokerOf(id).hiddenBytes += bytes;
@@ -214,7 +214,8 @@ function* layoutOf(
       const partition = { topic, racks, number, bytes, from, current, isFixed };
       for (const replica of layout.add(partition, current.map(brokerOf)).replicas) {
         const { id } = replica.broker;
-        const isOwnTarget = move !== undefined && isBalancers(move) && addingOf(state).includes(id);
+        const isOwnTarget =
+          move !== undefined && isBalancerMove(move) && addingReplicasOf(state).includes(id);
         if (rebuilds || isOwnTarget || decommissioning.has(id)) {
           leaving.get(replica.broker)?.push(replica);
         }
@@ -226,16 +227,16 @@ function* layoutOf(
 }
 
 function* emptyBrokers(
-  layout: Layout,
+  layout: ReplicaLayout,
   leaving: ReadonlyMap<Broker, readonly Replica[]>,
   { image, decommissioning }: PlanRequest,
-): Steps<Obstacle[]> {
-  const obstacles: Obstacle[] = [];
+): Steps<EvacuationObstacle[]> {
+  const obstacles: EvacuationObstacle[] = [];
   const stateOf = ({ topic, number }: Partition): PartitionImage =>
     defined(topic.partitions[number], 'the partition exists');
   for (const [{ id: brokerId, rack }, replicas] of leaving) {
     const note = (
-      kind: Obstacle['kind'],
+      kind: EvacuationObstacle['kind'],
       hit: Replica[],
       why: (first: Partition) => string,
     ): void => {
@@ -246,7 +247,7 @@ function* emptyBrokers(
       const purge = deletion
         ? `; or erase the deleted topic with "relevo topic purge ${deletion.name}"`
         : '';
-      const text = `${partitionName(labelOf(first.topic), first.number)}${others} ${why(first)}${purge}`;
+      const text = `${partitionName(topicLabelOf(first.topic), first.number)}${others} ${why(first)}${purge}`;
       obstacles.push({ brokerId, kind, text });
     };
     const led = replicas.filter(({ partition }) => canCopy(stateOf(partition)));
@@ -289,7 +290,7 @@ function* emptyBrokers(
       left.filter(hasHost),
       ({ bytes }) =>
         `needs ${Math.ceil(bytes / 2 ** 20)} MiB, and no other broker has room for it below ` +
-        `${DISK_USE.max * 100} % of its disk: add a broker, or free disk space`,
+        `${DISK_USAGE_THRESHOLDS.max * 100} % of its disk: add a broker, or free disk space`,
     );
     note(
       'racks',
@@ -301,7 +302,7 @@ function* emptyBrokers(
   return obstacles;
 }
 
-function* movesOf(layout: Layout): Steps<PlannedMove[]> {
+function* movesOf(layout: ReplicaLayout): Steps<PlannedMove[]> {
   const urgent: PlannedMove[] = [];
   const others: PlannedMove[] = [];
   for (const partition of layout.partitions) {
@@ -315,7 +316,7 @@ function* movesOf(layout: Layout): Steps<PlannedMove[]> {
     if (to[0] === current[0] && to.every((id) => current.includes(id))) continue;
     (reason === 'balance' ? others : urgent).push({
       topicId: topic.id,
-      topic: labelOf(topic),
+      topic: topicLabelOf(topic),
       partition: number,
       from: current,
       to,
@@ -326,12 +327,12 @@ function* movesOf(layout: Layout): Steps<PlannedMove[]> {
   return [...urgent, ...others];
 }
 
-function notesOn({ serving, partitions }: Layout): string[] {
+function notesOn({ serving, partitions }: ReplicaLayout): string[] {
   const notes = serving
-    .filter((broker) => excessOf(broker, DISK_USE.filling) > 0)
+    .filter((broker) => excessBytesOf(broker, DISK_USAGE_THRESHOLDS.filling) > 0)
     .map(
       ({ id }) =>
-        `the disk of broker ${id} stays above ${DISK_USE.filling * 100} %: add a broker, or free disk space`,
+        `the disk of broker ${id} stays above ${DISK_USAGE_THRESHOLDS.filling * 100} %: add a broker, or free disk space`,
     );
   let byHand = 0;
   for (const { topic, number } of partitions) if (topic.partitions[number]?.placedByHand) byHand++;

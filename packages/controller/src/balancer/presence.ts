@@ -16,7 +16,7 @@ import type { MetadataDelta } from '../replay.ts';
  */
 const MANY_SHARE = 0.25;
 
-export interface Absences {
+export interface OfflineBrokers {
   /** Brokers that have been away for at least `balancer.lost.broker.delay.ms`. */
   readonly lost: readonly BrokerId[];
   /**
@@ -27,7 +27,7 @@ export interface Absences {
   readonly areMany: boolean;
 }
 
-export class Presence {
+export class BrokerPresence {
   /** The last time that any broker came online, went offline or restarted. */
   changedMs: number;
   readonly #awaySinceMs = new Map<BrokerId, number>();
@@ -66,7 +66,7 @@ export class Presence {
    * If many are offline at once, a network outage is likely, so this resets the offline time of the
    * `away` brokers. Call it regularly, so that they do not become `lost` during the outage.
    */
-  absences(image: ClusterImage, delayMs: number, nowMs: number): Absences {
+  absences(image: ClusterImage, delayMs: number, nowMs: number): OfflineBrokers {
     const members = [...image.brokers.keys()]
       .filter((id) => !image.decommissioning.has(id))
       .filter((id) => isEligible(image, id) || this.replicasOn(id) > 0)

@@ -4,18 +4,26 @@
  * filling up.
  */
 import type { MoveReason } from '../parts/assignment.ts';
-import { DISK_USE, costOf, leavesPreferredRack, lowest, roomOf } from './layout.ts';
-import type { Broker, Layout, Replica, Steps } from './layout.ts';
+import {
+  DISK_USAGE_THRESHOLDS,
+  moveCostOf,
+  leavesPreferredRack,
+  minBy,
+  spareDiskBytesOf,
+} from './layout.ts';
+import type { Broker, ReplicaLayout, Replica, Steps } from './layout.ts';
 
 /** Plans to move `replicas` off their broker. Returns the replicas that no other broker can take. */
 export function* evacuate(
-  layout: Layout,
+  layout: ReplicaLayout,
   replicas: readonly Replica[],
   reason: MoveReason,
 ): Steps<Replica[]> {
   const left: Replica[] = [];
   for (const replica of largestFirst(replicas)) {
-    const targets = layout.serving.filter((broker) => layout.fits(replica, broker, DISK_USE.max));
+    const targets = layout.serving.filter((broker) =>
+      layout.fits(replica, broker, DISK_USAGE_THRESHOLDS.max),
+    );
     const target = bestTarget(layout, replica, targets);
     if (target === undefined) left.push(replica);
     else layout.move(replica, target, reason);
@@ -25,7 +33,7 @@ export function* evacuate(
 }
 
 /** Where a rack holds several replicas of one partition, plans to move some to racks that hold fewer. */
-export function* spreadOverRacks(layout: Layout): Steps {
+export function* spreadOverRacks(layout: ReplicaLayout): Steps {
   const racks = [...new Set(layout.serving.map(({ rack }) => rack))];
   // If two replicas share a rack, the one on the fuller broker moves.
   for (const { replicas } of layout.partitions) {
@@ -42,13 +50,19 @@ export function* spreadOverRacks(layout: Layout): Steps {
 }
 
 /** Returns how many bytes must move off the broker to bring its disk usage down to the fraction `diskUse`. */
-export const excessOf = ({ bytes, hiddenBytes, disk }: Broker, diskUse: number): number =>
-  bytes + hiddenBytes - (disk?.logBytes ?? 0) - roomOf(disk, diskUse);
+export const excessBytesOf = ({ bytes, hiddenBytes, disk }: Broker, diskUse: number): number =>
+  bytes + hiddenBytes - (disk?.logBytes ?? 0) - spareDiskBytesOf(disk, diskUse);
 
-export function* relieveDisks(layout: Layout): Steps {
-  for (const source of layout.serving.filter((one) => excessOf(one, DISK_USE.filling) > 0)) {
+export function* relieveDisks(layout: ReplicaLayout): Steps {
+  for (const source of layout.serving.filter(
+    (one) => excessBytesOf(one, DISK_USAGE_THRESHOLDS.filling) > 0,
+  )) {
     for (const replica of largestFirst(source.movable)) {
-      if (excessOf(source, DISK_USE.balanced) <= 0 || replica.partition.bytes === 0) break;
+      if (
+        excessBytesOf(source, DISK_USAGE_THRESHOLDS.balanced) <= 0 ||
+        replica.partition.bytes === 0
+      )
+        break;
       const targets = layout.serving.filter((broker) => layout.canMove(replica, broker));
       const target = bestTarget(layout, replica, targets);
       if (target !== undefined) layout.move(replica, target, 'disk');
@@ -58,14 +72,14 @@ export function* relieveDisks(layout: Layout): Steps {
 }
 
 const bestTarget = (
-  layout: Layout,
+  layout: ReplicaLayout,
   replica: Replica,
   targets: readonly Broker[],
 ): Broker | undefined =>
-  lowest(targets, (target) => [
+  minBy(targets, (target) => [
     layout.neighbours(replica, target.rack),
     Number(leavesPreferredRack(replica, target)),
-    costOf(replica, target),
+    moveCostOf(replica, target),
     layout.fits(replica, target) ? 0 : 1,
     target.replicas,
     target.topics.get(replica.partition.topic) ?? 0,

@@ -23,7 +23,7 @@
  * set, but leads nothing until it is unfenced. So after a restart of the whole cluster, every
  * replica that was in sync still is, and any of them can lead, even if some logs are damaged. A
  * leader soon drops a member that has registered again but does not follow
- * (`LeaderReplica.restarted`), and ignores what it reported before.
+ * (`LeaderReplica.onFollowerRestarted`), and ignores what it reported before.
  *
  * If the last member of a set may have lost records, a replica from `elr` leads. Without one, it
  * depends: with another disk, the member leaves, and the partition has no leader until an unclean
@@ -35,7 +35,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
-import { isOlderCopy, numberOfStart } from '@relevo/base/incarnation';
+import { isRestoredFromOldCopy, incarnationNumber } from '@relevo/base/incarnation';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type {
   BrokerStateAnswer,
@@ -47,7 +47,7 @@ import type {
   ShutDownBroker,
   UnfenceBroker,
 } from '../commands.ts';
-import { conditionsOf } from '../leaders/elections.ts';
+import { brokerConditionsOf } from '../leaders/elections.ts';
 import type { BrokerCondition } from '../leaders/elections.ts';
 import { checkFeatures } from '../cluster/feature-commands.ts';
 import type { BrokerImage, ClusterImage } from '../image.ts';
@@ -56,15 +56,15 @@ import type { BrokerStateRecord } from '../parts/brokers.ts';
 import type { PartitionChangeRecord } from '../parts/partitions.ts';
 import { withoutReplica } from '../leaders/partition-commands.ts';
 import type { MetadataRecord } from '../records.ts';
-import { sweep } from '../sweep.ts';
-import type { Sweep, SweepRule } from '../sweep.ts';
+import { sweepPartitions } from '../sweep.ts';
+import type { PartitionSweep, SweepRule } from '../sweep.ts';
 import { topicSettings } from '../settings/topic-config.ts';
 
 export function* decideRegistration(
   image: ClusterImage,
   command: RegisterBroker,
   defaults: ClusterDefaults,
-): Sweep<Decision<RegisterBrokerAnswer>> {
+): PartitionSweep<Decision<RegisterBrokerAnswer>> {
   const { brokerId, incarnationId, directoryId } = command;
   checkCluster(image, command);
   checkFeatures(image, brokerId, command.supportedFeatures);
@@ -95,7 +95,7 @@ export function* decideRegistration(
   // partitions, because `min.insync.racks` and `leader.preferred.racks` depend on it.
   const brokers = new Map(image.brokers);
   if (known !== undefined) brokers.set(brokerId, { ...known, rack: command.rack });
-  const changes = yield* sweep(
+  const changes = yield* sweepPartitions(
     { ...image, brokers },
     defaults,
     returned(image, { brokerId, otherDisk, isCrash }),
@@ -170,11 +170,15 @@ function doubts(
  */
 function checkNewest(known: BrokerImage, command: RegisterBroker): void {
   const { brokerId, directoryId, incarnations } = command;
-  if (known.directoryId !== directoryId || !isOlderCopy(incarnations, known.incarnationId)) return;
+  if (
+    known.directoryId !== directoryId ||
+    !isRestoredFromOldCopy(incarnations, known.incarnationId)
+  )
+    return;
   throw new ApiError(
     'OLDER_DATA_DIRECTORY',
     `the data directory of broker ${brokerId} is an older copy: the cluster has seen start ` +
-      `${numberOfStart(known.incarnationId)} of it, which is missing here (in the file "incarnations"). Everything ` +
+      `${incarnationNumber(known.incarnationId)} of it, which is missing here (in the file "incarnations"). Everything ` +
       'since then is lost: restore the newest copy if there is one; otherwise start the broker with an empty directory, and it copies ' +
       'its replicas from the others (partitions without another replica are lost)',
   );
@@ -193,10 +197,10 @@ export function* decideFence(
   image: ClusterImage,
   { brokers }: FenceBrokers,
   defaults: ClusterDefaults,
-): Sweep<Decision<BrokerStateAnswer>> {
+): PartitionSweep<Decision<BrokerStateAnswer>> {
   const known = brokers.flatMap((named) => current(image, named) ?? []);
   const leaving = known.map(({ id }) => id);
-  const changes = yield* sweep(image, defaults, withdraw(image, leaving, 'gone'));
+  const changes = yield* sweepPartitions(image, defaults, withdraw(image, leaving, 'gone'));
   // Write a fencing record only for brokers that are not fenced yet. A broker that registered and
   // went silent before it was unfenced is still fenced, and only has to leave the ISRs.
   const states = known
@@ -216,12 +220,12 @@ export function* decideUnfence(
   image: ClusterImage,
   command: UnfenceBroker,
   defaults: ClusterDefaults,
-): Sweep<Decision<BrokerStateAnswer>> {
+): PartitionSweep<Decision<BrokerStateAnswer>> {
   const brokers = [command, ...(command.others ?? [])]
     .flatMap((named) => current(image, named) ?? [])
     .filter(({ fenced }) => fenced);
   if (brokers.length === 0) return UNCHANGED;
-  const conditions = conditionsOf(image, new Map(brokers.map(({ id }) => [id, 'eligible'])));
+  const conditions = brokerConditionsOf(image, new Map(brokers.map(({ id }) => [id, 'eligible'])));
   const wanted: SweepRule['wanted'] = ({ replicas, leader, move, isr }) =>
     brokers.some(({ id }) => replicas.includes(id)) &&
     (conditions(leader) !== 'eligible' || isDegraded(image, leader) || move !== undefined)
@@ -234,7 +238,7 @@ export function* decideUnfence(
     fenced: false,
     shuttingDown: false,
   }));
-  const records = yield* sweep(image, defaults, { conditions, wanted }, states);
+  const records = yield* sweepPartitions(image, defaults, { conditions, wanted }, states);
   return { records, atomic: false, response: { changed: true } };
 }
 
@@ -242,7 +246,7 @@ export function* decideShutdown(
   image: ClusterImage,
   command: ShutDownBroker,
   defaults: ClusterDefaults,
-): Sweep<Decision<BrokerStateAnswer>> {
+): PartitionSweep<Decision<BrokerStateAnswer>> {
   const { brokerId } = command;
   const broker = current(image, command);
   if (broker === undefined || broker.fenced) return UNCHANGED;
@@ -254,7 +258,7 @@ export function* decideShutdown(
     shuttingDown: true,
   };
   const rule = withdraw(image, [brokerId], 'stopping');
-  const records = yield* sweep(image, defaults, rule, broker.shuttingDown ? [] : [stops]);
+  const records = yield* sweepPartitions(image, defaults, rule, broker.shuttingDown ? [] : [stops]);
   return { records, atomic: false, response: { changed: records.length > 0 } };
 }
 
@@ -297,7 +301,7 @@ function withdraw(
   leaving: readonly BrokerId[],
   becomes: BrokerCondition,
 ): SweepRule {
-  const conditions = conditionsOf(image, new Map(leaving.map((id) => [id, becomes])));
+  const conditions = brokerConditionsOf(image, new Map(leaving.map((id) => [id, becomes])));
   const wanted: SweepRule['wanted'] = ({ isr, leader }) => {
     if (!isr.some((id) => leaving.includes(id)) && !leaving.includes(leader)) return undefined;
     const others = isr.filter((id) => !leaving.includes(id));
@@ -315,7 +319,7 @@ function returned(
   how: { readonly brokerId: BrokerId; readonly otherDisk: boolean; readonly isCrash: boolean },
 ): SweepRule {
   const { brokerId, otherDisk, isCrash } = how;
-  const conditions = conditionsOf(image, new Map([[brokerId, 'gone']]));
+  const conditions = brokerConditionsOf(image, new Map([[brokerId, 'gone']]));
   const wanted: SweepRule['wanted'] = (partition, { flushMode }) => {
     const { replicas, isr } = partition;
     if (!replicas.includes(brokerId)) return undefined;

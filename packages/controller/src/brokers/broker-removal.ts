@@ -5,12 +5,12 @@
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import type { Decision, Nothing, RemoveBroker } from '../commands.ts';
+import type { Decision, EmptyAnswer, RemoveBroker } from '../commands.ts';
 import { BROKER_REMOVAL_LEVEL, METADATA_VERSION, levelOf } from '../cluster/features.ts';
 import type { BrokerImage, ClusterImage } from '../image.ts';
 import type { MetadataRecord } from '../records.ts';
 import { replay } from '../replay.ts';
-import { labelOf } from '../metadata/topic-image.ts';
+import { topicLabelOf } from '../metadata/topic-image.ts';
 
 /** The most partitions or brokers that an error message lists. */
 const NAMES_MAX = 5;
@@ -18,7 +18,7 @@ const NAMES_MAX = 5;
 export function decideRemoval(
   image: ClusterImage,
   { brokerId, isGone }: RemoveBroker,
-): Decision<Nothing> {
+): Decision<EmptyAnswer> {
   const broker = registeredBroker(image, brokerId);
   if (levelOf(image.features, METADATA_VERSION) < BROKER_REMOVAL_LEVEL) {
     throw new ApiError(
@@ -81,7 +81,7 @@ function partitionsOn(image: ClusterImage, id: BrokerId): readonly string[] {
   const found: string[] = [];
   for (const topic of image.storedTopics.values()) {
     const { partitions } = topic;
-    const name = labelOf(topic);
+    const name = topicLabelOf(topic);
     partitions.forEach(({ replicas }, partition) => {
       if (replicas.includes(id)) found.push(partitionName(name, partition));
     });

@@ -62,7 +62,7 @@ export interface CopyProgress {
  * `unconfirmed`: the replica does not fsync what it receives. `damaged`: the leader cannot read its
  * log. `paused`: a throttle is set to 0. `outrun`: producers write faster than the copy proceeds.
  */
-export type Obstacle = 'unconnected' | 'unconfirmed' | 'damaged' | 'paused' | 'outrun';
+export type CopyObstacle = 'unconnected' | 'unconfirmed' | 'damaged' | 'paused' | 'outrun';
 
 /** A broker's report of its disk space, replica sizes and running copies; see `load.proto`. */
 export interface LoadReport extends DiskLoad {

@@ -6,16 +6,16 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { registeredBroker } from './broker-removal.ts';
-import { decided } from '../commands.ts';
-import type { ClusterDefaults, Decision, DegradeBroker, Nothing } from '../commands.ts';
-import { conditionsOf } from '../leaders/elections.ts';
+import { decisionOf } from '../commands.ts';
+import type { ClusterDefaults, Decision, DegradeBroker, EmptyAnswer } from '../commands.ts';
+import { brokerConditionsOf } from '../leaders/elections.ts';
 import { DEGRADATION_LEVEL, METADATA_VERSION, levelOf } from '../cluster/features.ts';
 import type { BrokerImage, ClusterImage } from '../image.ts';
 import type { Degradation } from '../parts/brokers.ts';
 import type { MetadataRecord } from '../records.ts';
 import { replay } from '../replay.ts';
-import { sweep } from '../sweep.ts';
-import type { Sweep, SweepRule } from '../sweep.ts';
+import { sweepPartitions } from '../sweep.ts';
+import type { PartitionSweep, SweepRule } from '../sweep.ts';
 
 export const BY_OPERATOR: Degradation = {
   cause: 'operator',
@@ -28,18 +28,23 @@ export function* decideDegradation(
   image: ClusterImage,
   { brokerId, degradation, isAutomatic }: DegradeBroker,
   defaults: ClusterDefaults,
-): Sweep<Decision<Nothing>> {
+): PartitionSweep<Decision<EmptyAnswer>> {
   checkDegradationLevel(image);
   const present = registeredBroker(image, brokerId).degradation;
-  if (present?.cause === degradation?.cause) return decided([]);
-  if (isAutomatic && present?.cause === 'operator') return decided([]);
+  if (present?.cause === degradation?.cause) return decisionOf([]);
+  if (isAutomatic && present?.cause === 'operator') return decisionOf([]);
   const isAnother = degradation !== undefined && degradedBrokers(image).length > 0;
-  if (isAutomatic && isAnother) return decided([]);
+  if (isAutomatic && isAnother) return decisionOf([]);
   const records: MetadataRecord[] = [{ kind: 'brokerDegradation', brokerId, degradation }];
   const after = replay(image, records, image).image;
   const wanted: SweepRule['wanted'] = ({ leader, isr }) =>
     after.brokers.get(leader)?.degradation && { isr };
-  yield* sweep(after, defaults, { conditions: conditionsOf(after), wanted }, records);
+  yield* sweepPartitions(
+    after,
+    defaults,
+    { conditions: brokerConditionsOf(after), wanted },
+    records,
+  );
   return { records, atomic: false, response: {} };
 }
 

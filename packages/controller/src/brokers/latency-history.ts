@@ -22,12 +22,12 @@ export class LatencyHistory {
     this.#usualMs = Math.min(medianMs, usualMs + (medianMs - usualMs) / RISE_SAMPLES);
   }
 
-  /** Forgets the recent samples, but keeps the long-term baseline (`usualMs`). */
+  /** Forgets the recent samples, but keeps the long-term baseline (`baselineMs`). */
   clear(): void {
     this.#samples = [];
   }
 
-  get usualMs(): number | undefined {
+  get baselineMs(): number | undefined {
     return this.#usualMs;
   }
 

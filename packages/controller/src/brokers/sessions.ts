@@ -91,7 +91,7 @@ export class BrokerSessions {
   }
 
   /** Restarts every broker's session timeout. Called when this node becomes the active controller. */
-  takeOver(brokers: Iterable<BrokerImage>, committed: LogIndex, nowMs: number): void {
+  onBecomeActive(brokers: Iterable<BrokerImage>, committed: LogIndex, nowMs: number): void {
     this.#sessions.clear();
     this.#lastTickMs = nowMs;
     for (const { id, epoch } of brokers) this.#begin(id, epoch, committed, nowMs);
@@ -128,7 +128,7 @@ export class BrokerSessions {
     });
   }
 
-  heard(heartbeat: Heartbeat, nowMs: number): SessionVerdict {
+  onHeartbeat(heartbeat: Heartbeat, nowMs: number): SessionVerdict {
     const session = this.#session(heartbeat.brokerId, heartbeat.brokerEpoch);
     if (session === undefined) return 'unknown';
     session.connected = true;

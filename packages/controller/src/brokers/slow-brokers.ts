@@ -61,7 +61,7 @@ export interface Latencies {
   readonly loopDelayMs: number;
 }
 
-export type Verdict = Pick<DegradeBroker, 'brokerId' | 'degradation'>;
+export type DegradationVerdict = Pick<DegradeBroker, 'brokerId' | 'degradation'>;
 
 export interface SlowBrokersOptions {
   readonly nodeId: BrokerId;
@@ -69,7 +69,7 @@ export interface SlowBrokersOptions {
   readonly load: Pick<ClusterLoad, 'broker'>;
 }
 
-class Watched {
+class WatchedBroker {
   readonly disk = new LatencyHistory();
   readonly link = new LatencyHistory();
   readonly loop = new LatencyHistory();
@@ -87,7 +87,7 @@ class Watched {
 
 export class SlowBrokers {
   readonly #options: SlowBrokersOptions;
-  readonly #watched = new Map<BrokerId, Watched>();
+  readonly #watched = new Map<BrokerId, WatchedBroker>();
   /** The most recently fenced broker, how often in a row it was fenced, and the time of its last state change. */
   #fencings: { readonly id: BrokerId; count: number; atMs: number } | undefined;
 
@@ -96,12 +96,16 @@ export class SlowBrokers {
   }
 
   /** Called when this node becomes the active controller. */
-  takeOver(image: ClusterImage, nowMs: number): void {
+  onBecomeActive(image: ClusterImage, nowMs: number): void {
     this.#fencings = undefined;
     for (const id of image.brokers.keys()) this.#of(id).startOver(nowMs);
   }
 
-  heard(id: BrokerId, { diskSyncMs, roundTripMs, loopDelayMs }: Latencies, nowMs: number): void {
+  onLatencies(
+    id: BrokerId,
+    { diskSyncMs, roundTripMs, loopDelayMs }: Latencies,
+    nowMs: number,
+  ): void {
     this.#of(id).disk.add(Math.max(0, diskSyncMs), nowMs);
     this.#of(id).loop.add(loopDelayMs, nowMs);
     this.noteRoundTrip(id, roundTripMs, nowMs);
@@ -136,7 +140,7 @@ export class SlowBrokers {
   }
 
   /** Returns a broker to mark as degraded (slow), or to unmark, if there is one. Call it several times a second. */
-  judge(image: ClusterImage, nowMs: number): Verdict | undefined {
+  nextVerdict(image: ClusterImage, nowMs: number): DegradationVerdict | undefined {
     const degraded = degradedBrokers(image);
     for (const { id, degradation } of degraded) {
       if (degradation && this.#mayReturn(image, id, degradation, nowMs))
@@ -164,7 +168,7 @@ export class SlowBrokers {
     const { nodeId } = this.#options;
     const others = soundBrokers(image).filter((id) => id !== nodeId);
     const isSlow = (id: BrokerId): boolean =>
-      this.#of(id).link.sustainedMs > this.#ownLimitMs(id, 'link', this.#usualMs(id, 'link'));
+      this.#of(id).link.sustainedMs > this.#ownLimitMs(id, 'link', this.#baselineMs(id, 'link'));
     return others.length > 1 && others.every(isSlow) && !this.#writesMost(image, nodeId);
   }
 
@@ -184,7 +188,7 @@ export class SlowBrokers {
     if (nowMs < watched.judgedFromMs) return undefined;
     for (const cause of MEASURES) {
       const { sustainedMs, medianMs } = watched[cause];
-      const usualMs = this.#usualMs(id, cause);
+      const usualMs = this.#baselineMs(id, cause);
       if (sustainedMs <= this.#ownLimitMs(id, cause, usualMs)) continue;
       const peers = this.#peers(image, id, cause, usualMs);
       if (!peers.areKnown || sustainedMs <= peers.limitMs) continue;
@@ -194,7 +198,7 @@ export class SlowBrokers {
         watched[cause].clear();
         continue;
       }
-      const reason = `its ${MEASURED[cause]} took ${medianMs} ms, against ${peers.medianMs} ms on its peers and ${Math.round(watched[cause].usualMs ?? 0)} ms before`;
+      const reason = `its ${MEASURED[cause]} took ${medianMs} ms, against ${peers.medianMs} ms on its peers and ${Math.round(watched[cause].baselineMs ?? 0)} ms before`;
       return { cause, reason, usualMs };
     }
     return undefined;
@@ -209,7 +213,7 @@ export class SlowBrokers {
     if (!isEligible(image, id)) return nowMs - watched.servedAtMs >= FORGIVEN_MS;
     const isSlow = MEASURES.some((measure) => {
       const usualMs =
-        measure === degradation.cause ? degradation.usualMs : this.#usualMs(id, measure);
+        measure === degradation.cause ? degradation.usualMs : this.#baselineMs(id, measure);
       const { limitMs } = this.#peers(image, id, measure, usualMs);
       const { medianMs = 0 } = watched[measure];
       return medianMs > Math.max(limitMs, this.#ownLimitMs(id, measure, usualMs));
@@ -219,8 +223,8 @@ export class SlowBrokers {
   }
 
   /** Returns the broker's baseline latency. The disk baseline is capped, to detect disks that were always slow. */
-  #usualMs(id: BrokerId, measure: Measure): number {
-    const usualMs = Math.ceil(this.#of(id)[measure].usualMs ?? 0);
+  #baselineMs(id: BrokerId, measure: Measure): number {
+    const usualMs = Math.ceil(this.#of(id)[measure].baselineMs ?? 0);
     return measure === 'disk' ? Math.min(usualMs, SLOW_MS_MIN) : usualMs;
   }
 
@@ -247,7 +251,7 @@ export class SlowBrokers {
       .filter((one) => one !== id && (measure === 'disk' || one !== this.#options.nodeId))
       .map((one) => this.#of(one)[measure]);
     const recent = peers.flatMap((peer) => peer.medianMs ?? []);
-    const usual = peers.flatMap((peer) => peer.usualMs ?? []);
+    const usual = peers.flatMap((peer) => peer.baselineMs ?? []);
     const medianMs = quantile(recent, 0.5);
     // Allow more latency to a broker that is normally slower than the others, because it will also
     // be proportionally slower when all of them are under load.
@@ -270,8 +274,8 @@ export class SlowBrokers {
     return (rates.get(id) ?? 0) > 2 * quantile(others, 0.5) + HEAVY_BYTES_PER_SECOND;
   }
 
-  #of(id: BrokerId): Watched {
-    const watched = this.#watched.get(id) ?? new Watched();
+  #of(id: BrokerId): WatchedBroker {
+    const watched = this.#watched.get(id) ?? new WatchedBroker();
     this.#watched.set(id, watched);
     return watched;
   }

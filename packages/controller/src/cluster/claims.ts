@@ -11,7 +11,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { ClaimChange, ClaimChangeAnswer, Decision } from '../commands.ts';
 import { CLAIMS_LEVEL, METADATA_VERSION, levelOf } from './features.ts';
 import type { ClusterImage } from '../image.ts';
-import { CLAIMS_KEPT } from '../parts/claims.ts';
+import { CLAIMS_KEPT_MAX } from '../parts/claims.ts';
 import type { ChangeClaim } from '../parts/claims.ts';
 import { validateRecord } from '../records.ts';
 
@@ -22,13 +22,13 @@ import { validateRecord } from '../records.ts';
 const SUBJECTS_MAX = 100;
 const SUBJECT_LENGTH_MAX = 300;
 
-export type SubjectPath = readonly (string | number)[];
+export type LockKey = readonly (string | number)[];
 
 /**
  * Returns the lock keys for the resources that an admin change touches: `['replicas', 'orders', 3]`
  * becomes `replicas/orders/3/`. If there are too many keys, their common prefix replaces them.
  */
-export function subjectsOf(paths: readonly SubjectPath[]): string[] {
+export function lockKeysOf(paths: readonly LockKey[]): string[] {
   const subjects = new Set(
     paths.map((path) => `${path.join('/')}/`.slice(0, SUBJECT_LENGTH_MAX).replace(/[^ -~]/g, '?')),
   );
@@ -38,7 +38,7 @@ export function subjectsOf(paths: readonly SubjectPath[]): string[] {
   return [prefix];
 }
 
-export const overlaps = (subjects: readonly string[], other: string): boolean =>
+export const lockKeysOverlap = (subjects: readonly string[], other: string): boolean =>
   subjects.some((subject) => subject.startsWith(other) || other.startsWith(subject));
 
 export function decideClaim(
@@ -68,9 +68,9 @@ function lastConflict({ claims }: ClusterImage, { subjects, digest }: ClaimChang
   // The metadata keeps only the locks of recent admin changes. If older locks may have been
   // dropped, one of them could have conflicted with this change. To be safe, treat the oldest
   // remaining lock as a conflict.
-  let last = claims.size < CLAIMS_KEPT ? 0 : (claims.get(oldest)?.sequence ?? 0);
+  let last = claims.size < CLAIMS_KEPT_MAX ? 0 : (claims.get(oldest)?.sequence ?? 0);
   claims.forEach((claim) => {
-    if (claim.digest !== digest && overlaps(subjects, claim.subject)) last = claim.sequence;
+    if (claim.digest !== digest && lockKeysOverlap(subjects, claim.subject)) last = claim.sequence;
   });
   return last;
 }

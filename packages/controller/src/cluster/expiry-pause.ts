@@ -12,13 +12,13 @@
  * The fourth row lets a cluster that runs for an hour each week delete, with a delay of one week.
  */
 import type { ExpiryPause } from '@relevo/base/expiry-clock';
-import type { Decision, NoteRun, Nothing } from '../commands.ts';
+import type { Decision, NoteClusterRunning, EmptyAnswer } from '../commands.ts';
 import { EXPIRY_LEVEL, METADATA_VERSION, levelOf } from './features.ts';
 import type { ClusterImage } from '../image.ts';
 import type { LastRun } from '../parts/expiry.ts';
 
 /** A longer time without a sign of life is a gap. */
-export const GAP_MS: number = 24 * 3_600_000;
+export const DOWNTIME_GAP_MS: number = 24 * 3_600_000;
 /** How often the time is recorded. A gap can seem this much longer than it was. */
 const RENEWAL_MS = 10 * 60_000;
 
@@ -32,10 +32,13 @@ export interface RunTime {
  * Returns the pause that applies. A gap counts before it is recorded, so that no broker deletes
  * ahead of the controller. A recorded pause lasts until its end is recorded.
  */
-export function pauseOf(last: LastRun, { wallMs, pauseMs }: RunTime): ExpiryPause | undefined {
+export function expiryPauseOf(
+  last: LastRun,
+  { wallMs, pauseMs }: RunTime,
+): ExpiryPause | undefined {
   if (pauseMs === 0) return undefined;
   if (last.pausedMs !== 0) return { heldMs: last.heldMs, untilMs: last.pausedMs + pauseMs };
-  return wallMs - last.ranMs > GAP_MS ? { heldMs: last.ranMs, untilMs: 0 } : undefined;
+  return wallMs - last.ranMs > DOWNTIME_GAP_MS ? { heldMs: last.ranMs, untilMs: 0 } : undefined;
 }
 
 /** Returns the state of a cluster that runs at `wallMs`. That is `last` itself if there is nothing to record. */
@@ -47,7 +50,7 @@ export function nextRun(last: LastRun | undefined, time: RunTime): LastRun {
   const { ranMs } = from;
   let { heldMs, pausedMs, resumedMs } = from;
   if (wallMs < resumedMs) resumedMs = pausedMs;
-  if (wallMs - ranMs > GAP_MS) {
+  if (wallMs - ranMs > DOWNTIME_GAP_MS) {
     resumedMs = wallMs;
     if (pausedMs === 0) [heldMs, pausedMs] = [ranMs, wallMs];
   }
@@ -59,14 +62,17 @@ export function nextRun(last: LastRun | undefined, time: RunTime): LastRun {
   return { kind: 'lastRun', ranMs: wallMs, heldMs, pausedMs, resumedMs };
 }
 
-export function decideNoteRun(image: ClusterImage, command: NoteRun): Decision<Nothing> {
+export function decideNoteClusterRunning(
+  image: ClusterImage,
+  command: NoteClusterRunning,
+): Decision<EmptyAnswer> {
   const next = nextRun(image.lastRun ?? command.unrecorded, command);
-  const isWritten = recordsRuns(image) && next !== image.lastRun;
+  const isWritten = supportsRunRecords(image) && next !== image.lastRun;
   return { records: isWritten ? [next] : [], atomic: true, response: {} };
 }
 
 /** Whether the cluster's feature level allows the record. */
-export const recordsRuns = ({ features }: ClusterImage): boolean =>
+export const supportsRunRecords = ({ features }: ClusterImage): boolean =>
   levelOf(features, METADATA_VERSION) >= EXPIRY_LEVEL;
 
 const runningAt = (ranMs: number): LastRun => ({

@@ -171,7 +171,7 @@ export const MIRRORS_LEVEL = 15;
  */
 const STORE_UPKEEP_LEVEL = 16;
 
-export const hasStoreUpkeep = ({ features }: { readonly features: FeatureLevels }): boolean =>
+export const supportsStoreUpkeep = ({ features }: { readonly features: FeatureLevels }): boolean =>
   levelOf(features, METADATA_VERSION) >= STORE_UPKEEP_LEVEL;
 
 /** From this feature level on, offset lookups can ask for the end offset of a leader epoch or a deleted topic. */

@@ -37,23 +37,24 @@ export const producerIdOf = (serial: number, salt: number): ProducerId =>
  * Returns the counter in a producer id's high bits, dropping the random low bits. Older versions
  * added no random bits, so their small ids are returned unchanged.
  */
-export const serialOf = (id: number): number => (id < SALTS ? id : Math.floor(id / SALTS));
+export const producerIdCounterOf = (id: number): number =>
+  id < SALTS ? id : Math.floor(id / SALTS);
 
 /**
  * Whether the producer id is in a range that the controller has allocated to some broker, so that a
  * producer may use it.
  */
 export const isProducerIdIssued = (image: ClusterImage, id: number): boolean =>
-  id >= FIRST_PRODUCER_ID && serialOf(id) < image.nextProducerId;
+  id >= FIRST_PRODUCER_ID && producerIdCounterOf(id) < image.nextProducerId;
 
 /**
  * After a restore from a backup, returns an error for a producer id that was not issued since. A
  * producer from before the restore may have lost acknowledged records. It gets PRODUCER_FENCED,
  * because clients report that error to the application instead of silently carrying on.
  */
-export function restoreFence(image: ClusterImage, id: number): ApiError | undefined {
+export function preRestoreProducerError(image: ClusterImage, id: number): ApiError | undefined {
   const first = image.archive?.firstProducerSerial ?? 0;
-  const serial = serialOf(id);
+  const serial = producerIdCounterOf(id);
   if (first === 0 || id < 0 || (serial >= first && serial < image.nextProducerId)) return undefined;
   // A producer id that seems not to have been issued yet gets a retriable error, because this
   // broker's metadata may just be lagging.

@@ -1,6 +1,6 @@
 /** Changes users, rights and quotas. The broker that got the client's request supplies the metadata records. */
 import { ApiError } from '@relevo/base/errors';
-import type { AlterSecurity, Decision, Nothing } from '../commands.ts';
+import type { AlterSecurity, Decision, EmptyAnswer } from '../commands.ts';
 import {
   METADATA_VERSION,
   MQTT_LEVEL,
@@ -41,7 +41,7 @@ export function checkSecurityLevel(
 export function decideAlterSecurity(
   image: ClusterImage,
   { id, records }: AlterSecurity,
-): Decision<Nothing> {
+): Decision<EmptyAnswer> {
   checkSecurityLevel(image, records);
   const mark = { kind: 'appliedChange', id } as const;
   const problem = validateRecord(mark);

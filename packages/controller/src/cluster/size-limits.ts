@@ -1,8 +1,8 @@
 /** The size limits of batches and inter-broker messages, which depend on the cluster's feature level. */
 import {
   BATCH_BYTES_MAX,
-  EARLIER_BATCH_BYTES_MAX,
-  EARLIER_RPC_MESSAGE_BYTES_MAX,
+  LEGACY_BATCH_BYTES_MAX,
+  LEGACY_RPC_MESSAGE_BYTES_MAX,
   RPC_MESSAGE_BYTES_MAX,
 } from '@relevo/base/limits';
 import { LARGE_BATCHES_LEVEL, METADATA_VERSION, levelOf } from './features.ts';
@@ -36,14 +36,14 @@ const CURRENT: SizeLimits = {
 };
 
 const UNTIL_UPGRADE: SizeLimit = {
-  bytes: EARLIER_BATCH_BYTES_MAX,
+  bytes: LEGACY_BATCH_BYTES_MAX,
   advice: `larger batches need ${METADATA_VERSION} ${LARGE_BATCHES_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`,
 };
 
 const EARLIER: SizeLimits = {
   batch: UNTIL_UPGRADE,
   deadLetter: UNTIL_UPGRADE,
-  messageBytes: EARLIER_RPC_MESSAGE_BYTES_MAX,
+  messageBytes: LEGACY_RPC_MESSAGE_BYTES_MAX,
 };
 
 export const sizeLimits = (levels: FeatureLevels): SizeLimits =>

@@ -30,7 +30,13 @@ import { isEnoughInSync, keepsMinRacks } from '@relevo/base/in-sync';
 import { HAND_OVER_LEVEL, METADATA_VERSION, levelOf } from '../cluster/features.ts';
 import type { ClusterImage, PartitionImage } from '../image.ts';
 import { isDegraded, preferredLeader } from '../image.ts';
-import { afterMove, isMoveDone, minInSyncOf, removingOf, targetOf } from '../moves/moves.ts';
+import {
+  assignmentAfterMove,
+  isMoveDone,
+  minInSyncOf,
+  removingReplicasOf,
+  targetReplicasOf,
+} from '../moves/moves.ts';
 import { assignmentOf } from '../parts/assignment.ts';
 import type { Assignment } from '../parts/assignment.ts';
 import type { PartitionChangeRecord } from '../parts/partitions.ts';
@@ -42,13 +48,13 @@ import type { TopicSettings } from '../settings/topic-config.ts';
 export type BrokerCondition = 'eligible' | 'stopping' | 'gone';
 
 /** Tells whether a broker will be eligible to lead, stopping or gone once the current command is committed. */
-export type Conditions = (broker: BrokerId) => BrokerCondition;
+export type BrokerConditions = (broker: BrokerId) => BrokerCondition;
 
 /** Returns a lookup of whether a broker is eligible to lead, stopping or gone. `changed` overrides `image`. */
-export function conditionsOf(
+export function brokerConditionsOf(
   image: ClusterImage,
   changed?: ReadonlyMap<BrokerId, BrokerCondition>,
-): Conditions {
+): BrokerConditions {
   return (id) => {
     const change = changed?.get(id);
     if (change !== undefined) return change;
@@ -73,7 +79,7 @@ export interface Candidacy {
   readonly offline?: readonly BrokerId[];
   /** The current leader, or `NO_BROKER`. */
   readonly leader: BrokerId;
-  readonly conditions: Conditions;
+  readonly conditions: BrokerConditions;
   /** Whether a broker is marked as too slow, so that it is elected only as a last resort. Default: none is. */
   readonly isDegraded?: (id: BrokerId) => boolean;
   /** The topic's unclean.leader.election.enable. */
@@ -135,7 +141,7 @@ export interface ElectionRules {
   readonly handsOver: boolean;
 }
 
-export function rulesOf(
+export function electionRulesOf(
   image: ClusterImage,
   config: ReadonlyMap<string, string>,
   defaults: TopicSettings,
@@ -162,7 +168,7 @@ export interface PartitionChange {
   readonly offline?: readonly BrokerId[];
   /** Replicas that may have lost records, and so must not be eligible leader replicas (ELR). Default: none. */
   readonly lost?: readonly BrokerId[];
-  readonly conditions: Conditions;
+  readonly conditions: BrokerConditions;
   readonly rules: ElectionRules;
   /**
    * True if the partition's leader has proposed this change, and confirms that no replica about to
@@ -209,9 +215,9 @@ export function changePartition(change: PartitionChange): PartitionChangeRecord 
   const waits = (id: BrokerId): boolean => first.isr.includes(id) && mustHandOver(id, change);
   const isMoved =
     endsMove(first, sure, change) &&
-    (change.isHandOver === true || !removingOf(first.assignment).some(waits));
+    (change.isHandOver === true || !removingReplicasOf(first.assignment).some(waits));
   const { assignment, isr, offline, leader } = isMoved
-    ? elect(afterMove(first.assignment), first.isr, first.leader)
+    ? elect(assignmentAfterMove(first.assignment), first.isr, first.leader)
     : first;
   const { replicas } = assignment;
   const { unclean } = first;
@@ -274,10 +280,14 @@ function endsMove(
   const complete = assignment.replicas.filter(
     (id) => (isr.includes(id) || (sure.includes(id) && !unclean)) && !offline.includes(id),
   );
-  const staying = complete.filter((id) => targetOf(assignment).includes(id));
+  const staying = complete.filter((id) => targetReplicasOf(assignment).includes(id));
   if (!keepsMinRacks(complete, staying, rules.racks)) return false;
   const serving = complete.filter((id) => isr.includes(id) && conditions(id) === 'eligible');
-  return isMoveDone(assignment, { complete, serving }, rules.minIsr(afterMove(assignment)));
+  return isMoveDone(
+    assignment,
+    { complete, serving },
+    rules.minIsr(assignmentAfterMove(assignment)),
+  );
 }
 
 /**

@@ -8,8 +8,13 @@
  * and a new controller continues with the partitions that never had a leader. All other decisions
  * (fencing, unfencing, registration, settings) skip these partitions.
  */
-import type { ClusterDefaults, Decision, ElectFirst, ElectFirstAnswer } from '../commands.ts';
-import { changePartition, conditionsOf, rulesOf } from './elections.ts';
+import type {
+  ClusterDefaults,
+  Decision,
+  ElectFirstLeaders,
+  ElectFirstLeadersAnswer,
+} from '../commands.ts';
+import { changePartition, brokerConditionsOf, electionRulesOf } from './elections.ts';
 import { isNeverLed } from '../image.ts';
 import type { ClusterImage } from '../image.ts';
 import type { PartitionChangeRecord } from '../parts/partitions.ts';
@@ -17,16 +22,16 @@ import type { PartitionChangeRecord } from '../parts/partitions.ts';
 /** The default number of new partitions that get their first leader in one log entry. */
 export const FIRST_ELECTIONS_PER_ENTRY = 250;
 
-export function decideElectFirst(
+export function decideElectFirstLeaders(
   image: ClusterImage,
-  _command: ElectFirst,
+  _command: ElectFirstLeaders,
   defaults: ClusterDefaults,
-): Decision<ElectFirstAnswer> {
-  const conditions = conditionsOf(image);
+): Decision<ElectFirstLeadersAnswer> {
+  const conditions = brokerConditionsOf(image);
   const records: PartitionChangeRecord[] = [];
   for (const topic of image.storedTopics.values()) {
     if (!topic.partitions.some(isNeverLed)) continue;
-    const rules = rulesOf(image, topic.config, defaults.topic);
+    const rules = electionRulesOf(image, topic.config, defaults.topic);
     for (let partition = 0; partition < topic.partitions.length; partition++) {
       const known = topic.partitions[partition];
       if (known === undefined || !isNeverLed(known)) continue;

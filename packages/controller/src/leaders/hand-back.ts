@@ -65,7 +65,7 @@ export class HandBackSchedule {
    * Called on a new controller. Finds all partitions that could return to their preferred leader,
    * and starts the delay before each of those elections.
    */
-  takeOver(image: ClusterImage, nowMs: number): void {
+  onBecomeActive(image: ClusterImage, nowMs: number): void {
     this.#candidates.clear();
     this.#held.clear();
     this.#nextRoundMs = Number.NEGATIVE_INFINITY;
@@ -92,12 +92,12 @@ export class HandBackSchedule {
   }
 
   /** The brokers for which automatic preferred leader elections are suspended. */
-  get held(): ReadonlySet<BrokerId> {
+  get suspendedBrokers(): ReadonlySet<BrokerId> {
     return this.#held;
   }
 
   /** Suspends or resumes automatic preferred leader elections for a broker. Returns false if nothing changed. */
-  hold(id: BrokerId, isHeld: boolean, image: ClusterImage, nowMs: number): boolean {
+  setSuspended(id: BrokerId, isHeld: boolean, image: ClusterImage, nowMs: number): boolean {
     if (this.#held.has(id) === isHeld) return false;
     if (isHeld) this.#held.add(id);
     else this.#held.delete(id);

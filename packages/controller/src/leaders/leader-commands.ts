@@ -11,8 +11,13 @@ import type {
   HandBack,
   HandBackAnswer,
 } from '../commands.ts';
-import { changePartition, conditionsOf, isLedByPreferred, rulesOf } from './elections.ts';
-import type { Conditions } from './elections.ts';
+import {
+  changePartition,
+  brokerConditionsOf,
+  isLedByPreferred,
+  electionRulesOf,
+} from './elections.ts';
+import type { BrokerConditions } from './elections.ts';
 import type { ClusterImage, PartitionImage, LiveTopic, StoredTopic } from '../image.ts';
 import { isDegraded, preferredLeader } from '../image.ts';
 import type { PartitionChangeRecord } from '../parts/partitions.ts';
@@ -28,7 +33,7 @@ export function decideElectPreferred(
     throw new ApiError('INVALID_REQUEST', 'partitions were given without a topic: add the topic');
   }
   const topics = all ? [...image.topicsById.values()] : [topicNamed(image, command.topic)];
-  const conditions = conditionsOf(image);
+  const conditions = brokerConditionsOf(image);
   const records: PartitionChangeRecord[] = [];
   const results: ElectionOutcome[] = [];
   for (const topic of topics) {
@@ -61,7 +66,11 @@ export function decideElectPreferred(
 }
 
 /** Why the preferred replica cannot lead. */
-function notYet(partition: PartitionImage, preferred: BrokerId, conditions: Conditions): string {
+function notYet(
+  partition: PartitionImage,
+  preferred: BrokerId,
+  conditions: BrokerConditions,
+): string {
   if (conditions(preferred) !== 'eligible') return 'is not live';
   if (!partition.offline.includes(preferred)) return 'is not in sync';
   return 'cannot use its copy of the log: see the broker log or run "relevo doctor"';
@@ -105,8 +114,8 @@ function towardsPreferred(
     topicId: topic.id,
     partition,
     image: known,
-    conditions: conditionsOf(image),
-    rules: rulesOf(image, topic.config, defaults.topic),
+    conditions: brokerConditionsOf(image),
+    rules: electionRulesOf(image, topic.config, defaults.topic),
     wantPreferred: true,
   });
 }

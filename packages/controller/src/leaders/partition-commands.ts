@@ -38,7 +38,7 @@ import type {
   ReportReplicas,
   ReportReplicasAnswer,
 } from '../commands.ts';
-import { changePartition, conditionsOf, rulesOf } from './elections.ts';
+import { changePartition, brokerConditionsOf, electionRulesOf } from './elections.ts';
 import type { ClusterImage, PartitionImage } from '../image.ts';
 import type { PartitionChangeRecord } from '../parts/partitions.ts';
 import { checkBroker } from '../refusals.ts';
@@ -58,7 +58,7 @@ export function decideAlterPartitions(
       `too many proposals in one request: ${command.partitions.length}, the limit is ${PROPOSALS_MAX}`,
     );
   }
-  const conditions = conditionsOf(image);
+  const conditions = brokerConditionsOf(image);
   const records: PartitionChangeRecord[] = [];
   const seen = new Set<string>();
   const partitions = command.partitions.map((proposal): PartitionOutcome => {
@@ -78,7 +78,7 @@ export function decideAlterPartitions(
       lost: known.offline,
       isHandOver: proposal.keepsMove !== true,
       conditions,
-      rules: rulesOf(image, topic.config, defaults.topic),
+      rules: electionRulesOf(image, topic.config, defaults.topic),
     });
     const record = change ?? unchanged(topic.id, proposal.partition, known);
     records.push(record);
@@ -176,7 +176,7 @@ export function decideReportReplicas(
       `too many replicas in one report: ${replicas.length}, the limit is ${PROPOSALS_MAX}`,
     );
   }
-  const conditions = conditionsOf(image);
+  const conditions = brokerConditionsOf(image);
   const records = new Map<string, PartitionChangeRecord>();
   for (const { topicId, partition, offline, mayLack, leaderEpoch } of replicas) {
     const topic = image.storedTopics.get(topicId);
@@ -202,7 +202,7 @@ export function decideReportReplicas(
         ? [...new Set([...known.offline, brokerId])]
         : known.offline.filter((other) => other !== brokerId),
       conditions,
-      rules: rulesOf(image, topic.config, defaults.topic),
+      rules: electionRulesOf(image, topic.config, defaults.topic),
     });
     if (change !== undefined) records.set(key, change);
   }

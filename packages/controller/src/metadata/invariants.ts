@@ -6,7 +6,7 @@ import { NO_BROKER } from '@relevo/base/ids';
 import type { ClusterImage, PartitionImage, StoredTopic } from '../image.ts';
 import { isNeverLed } from '../image.ts';
 import { validateAssignment } from '../parts/assignment.ts';
-import { labelOf } from './topic-image.ts';
+import { topicLabelOf } from './topic-image.ts';
 
 /** Checks the invariants of an image, and returns one sentence per violation. */
 export function violationsOf(image: ClusterImage): string[] {
@@ -25,14 +25,14 @@ export function violationsOf(image: ClusterImage): string[] {
   if (image.topicsById.size !== image.topicsByName.size) found.push('topic names are not unique');
   for (const topic of image.storedTopics.values()) {
     if (image.deletedTopics.has(topic.id))
-      found.push(`${labelOf(topic)} has the id of a deleted topic`);
+      found.push(`${topicLabelOf(topic)} has the id of a deleted topic`);
     if (image.topicsByStorageName.get(topic.storageName) !== topic)
-      found.push(`${labelOf(topic)} is not found by its storage name`);
+      found.push(`${topicLabelOf(topic)} is not found by its storage name`);
     if (topic.deletion === undefined && image.topicsByName.get(topic.name) !== topic)
       found.push(`${topic.name} is not found by its name`);
     topic.partitions.forEach((partition, number) => {
       for (const violation of partitionViolations(image, partition)) {
-        found.push(`${labelOf(topic)}-${number} ${violation}: ${JSON.stringify(partition)}`);
+        found.push(`${topicLabelOf(topic)}-${number} ${violation}: ${JSON.stringify(partition)}`);
       }
     });
   }
@@ -79,7 +79,7 @@ export function regressionsOf(before: ClusterImage, after: ClusterImage): string
   for (const topic of before.storedTopics.values()) {
     const isGone = !after.storedTopics.has(topic.id);
     if (isGone && !after.deletedTopics.has(topic.id))
-      found.push(`${labelOf(topic)} is missing but not listed as deleted`);
+      found.push(`${topicLabelOf(topic)} is missing but not listed as deleted`);
     const now = after.storedTopics.get(topic.id);
     if (now !== undefined) found.push(...topicRegressions(topic, now));
   }
@@ -89,11 +89,11 @@ export function regressionsOf(before: ClusterImage, after: ClusterImage): string
 function topicRegressions(before: StoredTopic, after: StoredTopic): string[] {
   const found: string[] = [];
   if (after.partitions.length < before.partitions.length)
-    found.push(`${labelOf(before)} has fewer partitions`);
+    found.push(`${topicLabelOf(before)} has fewer partitions`);
   before.partitions.forEach((was, number) => {
     const now = after.partitions[number];
     if (now === undefined || now === was) return;
-    const name = `${labelOf(before)}-${number}`;
+    const name = `${topicLabelOf(before)}-${number}`;
     if (now.leaderEpoch < was.leaderEpoch) found.push(`${name}: the leader epoch decreased`);
     if (now.partitionEpoch < was.partitionEpoch)
       found.push(`${name}: the partition epoch decreased`);

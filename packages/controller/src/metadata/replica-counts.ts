@@ -1,6 +1,6 @@
 /** Counts each broker's replicas as the image changes, so that no decision has to visit all partitions. */
 import type { BrokerId } from '@relevo/base/ids';
-import { targetOf } from '../moves/moves.ts';
+import { targetReplicasOf } from '../moves/moves.ts';
 import type { Assignment } from '../parts/assignment.ts';
 import type { StoredTopic } from './topic-image.ts';
 
@@ -14,14 +14,14 @@ export type ReplicaCounts = ReadonlyMap<
 >;
 
 /** Updates the brokers' replica counts after a metadata change. Returns the same object if none is affected. */
-export function recounted(
+export function updateReplicaCounts(
   counts: ReplicaCounts,
   partitions: readonly { readonly before: Assignment | undefined; readonly after: Assignment }[],
   purgedTopics: readonly StoredTopic[],
 ): ReplicaCounts {
   const changed = new Map<BrokerId, { replicas: number; leaders: number }>();
   const count = (assignment: Assignment, sign: 1 | -1): void =>
-    targetOf(assignment).forEach((id, position) => {
+    targetReplicasOf(assignment).forEach((id, position) => {
       let own = changed.get(id);
       if (own === undefined)
         changed.set(id, (own = { replicas: 0, leaders: 0, ...counts.get(id) }));
@@ -30,7 +30,7 @@ export function recounted(
     });
   for (const topic of purgedTopics) for (const partition of topic.partitions) count(partition, -1);
   for (const { before, after } of partitions) {
-    if (before !== undefined && targetOf(before) === targetOf(after)) continue;
+    if (before !== undefined && targetReplicasOf(before) === targetReplicasOf(after)) continue;
     if (before !== undefined) count(before, -1);
     count(after, 1);
   }

@@ -94,10 +94,10 @@ export const lastRestoreOf = (topic: StoredTopic | undefined): readonly number[]
 export const lastNameOf = (topic: StoredTopic): string =>
   isLiveTopic(topic) ? topic.name : topic.deletion.name;
 
-/** Returns what messages, logs and lists call a topic: its name if it is live, else its `hiddenLabel`. */
-export const labelOf = (topic: StoredTopic): string =>
-  isLiveTopic(topic) ? topic.name : hiddenLabel(topic);
+/** Returns what messages, logs and lists call a topic: its name if it is live, else its `hiddenTopicLabel`. */
+export const topicLabelOf = (topic: StoredTopic): string =>
+  isLiveTopic(topic) ? topic.name : hiddenTopicLabel(topic);
 
 /** Returns a text such as `orders (deleted, id …)`, which is never a valid topic name. */
-export const hiddenLabel = (topic: StoredTopic): string =>
+export const hiddenTopicLabel = (topic: StoredTopic): string =>
   `${lastNameOf(topic).slice(0, LABELLED_NAME_MAX)} (deleted, id ${topic.id})`;

@@ -1,7 +1,7 @@
 /** The requests with which brokers ask the controller to change mirrors, which copy topics from other clusters. */
 import type { Timeline } from '@relevo/domain/timeline';
 import type {
-  Cut,
+  TruncationPoint,
   MirrorCheckpoint,
   MirrorEntry,
   MirrorMoment,
@@ -66,7 +66,7 @@ export interface TopicTransition {
    * The offsets to which the mirrored topic is truncated, and the topic that saves the removed
    * records. A `failOverToMoment` event ignores these offsets, and uses those in the metadata.
    */
-  readonly cut: Cut | undefined;
+  readonly cut: TruncationPoint | undefined;
   /** The topic's id in the source cluster. Only the `rejoin` event uses it. */
   readonly sourceTopicId: string;
 }

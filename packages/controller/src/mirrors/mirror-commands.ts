@@ -7,10 +7,10 @@ import { checkedUuid } from '@relevo/base/checked-ids';
 import { ApiError } from '@relevo/base/errors';
 import { producerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import { branch, firstTimeline } from '@relevo/domain/timeline';
+import { branchTimeline, firstTimeline } from '@relevo/domain/timeline';
 import type { Timeline } from '@relevo/domain/timeline';
-import { decided } from '../commands.ts';
-import type { ClusterDefaults, Decision, Nothing } from '../commands.ts';
+import { decisionOf } from '../commands.ts';
+import type { ClusterDefaults, Decision, EmptyAnswer } from '../commands.ts';
 import { hasTimelines } from '../cluster/features.ts';
 import type { ClusterImage } from '../image.ts';
 import type {
@@ -23,19 +23,19 @@ import type {
 } from './mirror-changes.ts';
 import {
   commitMoment,
-  cutAt,
+  failoverTruncationOf,
   EMPTY_AT_MOMENT,
-  NO_CUT,
-  selectionChanged,
+  NO_TRUNCATION,
+  onTopicFilterChanged,
   unusedMoments,
 } from './mirror-moments.ts';
 import { FOLLOWED_SETTINGS, checkHasMirrors, mirrorNamed } from './mirror-rules.ts';
 import { checkpointOf, followsSource, readOnlyTopic, topicsOfMirror } from '../parts/mirrors.ts';
 import type { MirrorEntry, MirrorPhase, MirroredTopic } from '../parts/mirrors.ts';
-import { serialOf } from '../cluster/producer-id-commands.ts';
+import { producerIdCounterOf } from '../cluster/producer-id-commands.ts';
 import type { MetadataRecord } from '../records.ts';
 import { replay } from '../replay.ts';
-import { rewindOf } from './rewinds.ts';
+import { rewindRecordsOf } from './rewinds.ts';
 import {
   decideAlterTopicConfig,
   decideCreatePartitions,
@@ -44,7 +44,7 @@ import {
 } from '../topics/topic-commands.ts';
 import type { LiveTopic } from '../metadata/topic-image.ts';
 import { FROZEN_SETTING } from '../topics/topic-state.ts';
-import { restorationOf } from '../topics/undo-commands.ts';
+import { topicRestorationRecords } from '../topics/undo-commands.ts';
 
 const MIRRORS_MAX = 100;
 /**
@@ -82,18 +82,18 @@ export function decideAlterMirror(
   image: ClusterImage,
   command: AlterMirror,
   defaults: ClusterDefaults,
-): Decision<Nothing> {
+): Decision<EmptyAnswer> {
   checkHasMirrors(image);
   const { name, basis, id, change } = command;
   const known = image.mirrors.get(name);
   const isRepeat = known
     ? known.changeId === id && id !== basis
     : change.case === 'removal' && change.value.removesMirror;
-  if (isRepeat) return decided([]);
+  if (isRepeat) return decisionOf([]);
   if (basis === '' && change.case === 'update') {
     checkNewMirror(image, name);
     const state = { changeId: id, isClosed: false, removed: false };
-    return decided([{ kind: 'mirrorEntry', name, ...state, ...change.value }]);
+    return decisionOf([{ kind: 'mirrorEntry', name, ...state, ...change.value }]);
   }
   const mirror = { ...mirrorNamed(image, name), changeId: id };
   if (known?.changeId !== basis) {
@@ -103,20 +103,20 @@ export function decideAlterMirror(
   switch (change.case) {
     case 'update': {
       const isSame = bytesEqual(mirror.definition, change.value.definition);
-      return decided([
+      return decisionOf([
         { ...mirror, ...change.value, isClosed: mirror.isClosed && isSame },
-        ...(isSame ? [] : selectionChanged(image, name)),
+        ...(isSame ? [] : onTopicFilterChanged(image, name)),
       ]);
     }
     case 'moment':
-      return decided(commitMoment(image, name, change.value));
+      return decisionOf(commitMoment(image, name, change.value));
     case 'follow':
-      return decided(follow(image, command, change.value, defaults));
+      return decisionOf(follow(image, command, change.value, defaults));
     case 'transition':
-      return decided(transition(image, mirror, change.value));
+      return decisionOf(transition(image, mirror, change.value));
     case 'removal':
-      return decided([
-        ...selectionChanged(image, name),
+      return decisionOf([
+        ...onTopicFilterChanged(image, name),
         ...removal(image, mirror, change.value, command),
       ]);
     case undefined:
@@ -196,7 +196,10 @@ function transition(
     if (event === 'failOverToMoment') {
       const savedTopic = wanted.cut?.savedTopic ?? '';
       return [
-        { ...next, cut: { ...cutAt(image.mirrorMoments.get(mirror.name), entry), savedTopic } },
+        {
+          ...next,
+          cut: { ...failoverTruncationOf(image.mirrorMoments.get(mirror.name), entry), savedTopic },
+        },
       ];
     }
     if (event !== 'rewound') return [next];
@@ -205,7 +208,7 @@ function transition(
     return [
       { ...next, ends: [], moment: keepsMoment ? entry.moment : undefined },
       ...putOn(image, topicId, entry.cut?.timeline),
-      ...rewindOf(image, topic, wanted.ends),
+      ...rewindRecordsOf(image, topic, wanted.ends),
     ];
   });
   if (event === 'rejoin') {
@@ -216,7 +219,7 @@ function transition(
       .map((entry) => ({ ...entry, removed: true }));
     return [
       { ...mirror, isClosed: false },
-      ...selectionChanged(image, mirror.name),
+      ...onTopicFilterChanged(image, mirror.name),
       ...forgotten,
       ...changed,
     ];
@@ -244,7 +247,7 @@ function rejoin(
     ...earlier.map((one) => ({ ...one, removed: true })),
     { ...NEW_ENTRY, phase: 'rejoining', topicId, mirror, name, sourceTopicId, cut },
     { kind: 'topicSetting', topicId, name: FROZEN_SETTING, value: undefined },
-    ...restorationOf(topic, name),
+    ...topicRestorationRecords(topic, name),
   ];
 }
 
@@ -294,7 +297,7 @@ function removal(
 export function decideCommitCheckpoints(
   image: ClusterImage,
   { proposals }: CommitCheckpoints,
-): Decision<Nothing> {
+): Decision<EmptyAnswer> {
   const records: MetadataRecord[] = [];
   const sealed = new Map<Uuid, string>();
   let next: number = image.nextProducerId;
@@ -308,12 +311,12 @@ export function decideCommitCheckpoints(
     records.push({ kind: 'mirroredPartition', topicId, partition, checkpoint });
     if (!checkpoint.isSealed) continue;
     sealed.set(topicId, rest.timelineId);
-    const serial = serialOf(lastProducerId);
+    const serial = producerIdCounterOf(lastProducerId);
     if (serial < PASSED_SERIAL_MAX) next = Math.max(next, serial + 1);
   }
   if (next > image.nextProducerId) records.push({ kind: 'producerIds', next: producerId(next) });
   const after = replay(image, records, image).image;
-  return decided([
+  return decisionOf([
     ...records,
     ...[...sealed].flatMap(([topicId, timelineId]) => promotion(after, topicId, timelineId)),
     ...(sealed.size > 0 ? unusedMoments(after) : []),
@@ -335,13 +338,13 @@ function promotion(image: ClusterImage, topicId: Uuid, timelineId: string): Meta
     ...(timelineId === ''
       ? []
       : putOn(image, topicId, nextTimeline(image, entry, topic, timelineId))),
-    ...restorationOf(topic, topic.name),
+    ...topicRestorationRecords(topic, topic.name),
   ];
 }
 
 function nextTimeline(
   image: ClusterImage,
-  { sourceTopicId, cut = NO_CUT }: MirroredTopic,
+  { sourceTopicId, cut = NO_TRUNCATION }: MirroredTopic,
   topic: LiveTopic,
   id: string,
 ): Timeline {
@@ -356,6 +359,7 @@ function nextTimeline(
   // A topic's new timeline (history id) lists its ancestors, so that consumers can recognize the
   // one that they were reading. If the topic was mirrored before timelines existed, its consumers
   // know only the source's topic id or the local one, so list both as ancestors.
-  const parent = topic.history.timeline ?? branch(firstTimeline(sourceTopicId), topic.id, fork);
-  return branch(parent, id, fork);
+  const parent =
+    topic.history.timeline ?? branchTimeline(firstTimeline(sourceTopicId), topic.id, fork);
+  return branchTimeline(parent, id, fork);
 }

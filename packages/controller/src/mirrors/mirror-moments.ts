@@ -6,10 +6,15 @@ import { ApiError } from '@relevo/base/errors';
 import type { ClusterImage } from '../image.ts';
 import type { MomentCommit } from './mirror-changes.ts';
 import { followsSource, topicsOfMirror } from '../parts/mirrors.ts';
-import type { Cut, MirroredTopic, MirrorMoment, TopicMoment } from '../parts/mirrors.ts';
+import type {
+  TruncationPoint,
+  MirroredTopic,
+  MirrorMoment,
+  TopicMoment,
+} from '../parts/mirrors.ts';
 import type { MetadataRecord } from '../records.ts';
 
-export const NO_CUT: Cut = {
+export const NO_TRUNCATION: TruncationPoint = {
   timeMs: -1,
   isConsistent: false,
   ends: [],
@@ -41,13 +46,14 @@ export const EMPTY_AT_MOMENT: TopicMoment = {
 };
 
 /** Builds an id for a mirror's snapshot of group state. It starts with the metadata log index, to order the ids. */
-export const stateIdAt = ({ index }: ClusterImage, unique: string): string => `${index}-${unique}`;
+export const stateSnapshotId = ({ index }: ClusterImage, unique: string): string =>
+  `${index}-${unique}`;
 
 /** Whether a mirror's snapshot of the source cluster's groups has been superseded, or its mirror was removed. */
 export function isObsoleteState(image: ClusterImage, mirror: string, stateId: string): boolean {
   const inUse = image.mirrors.has(mirror)
     ? (image.mirrorMoments.get(mirror) ?? NO_MOMENT).stateId
-    : stateIdAt(image, '');
+    : stateSnapshotId(image, '');
   return Number.parseInt(stateId, 10) < Number.parseInt(inUse, 10);
 }
 
@@ -65,7 +71,7 @@ export const unusedMoments = (image: ClusterImage): MetadataRecord[] =>
       ...NO_MOMENT,
       mirror,
       version: version + 1,
-      stateId: stateIdAt(image, ''),
+      stateId: stateSnapshotId(image, ''),
     }));
 
 /**
@@ -119,16 +125,19 @@ export function commitMoment(
  * Called when a mirror's topic filter changes. Marks the mirror's stored failover offsets as
  * incomplete, because the new filter may match topics for which no offsets were recorded.
  */
-export function selectionChanged(image: ClusterImage, mirror: string): MetadataRecord[] {
+export function onTopicFilterChanged(image: ClusterImage, mirror: string): MetadataRecord[] {
   const moment = image.mirrorMoments.get(mirror);
   return moment?.hasAllTopics === true ? [{ ...moment, hasAllTopics: false }] : [];
 }
 
 /** Returns the offsets to which a failover truncates a mirrored topic. The lists are empty if none are known. */
-export function cutAt(mirror: MirrorMoment | undefined, { moment }: MirroredTopic): Cut {
-  if (mirror === undefined) return NO_CUT;
+export function failoverTruncationOf(
+  mirror: MirrorMoment | undefined,
+  { moment }: MirroredTopic,
+): TruncationPoint {
+  if (mirror === undefined) return NO_TRUNCATION;
   const { timeMs, committed } = mirror;
-  if (moment?.isReached !== true) return { ...NO_CUT, timeMs };
+  if (moment?.isReached !== true) return { ...NO_TRUNCATION, timeMs };
   const { ends, stables } = moment;
-  return { ...NO_CUT, timeMs, committed, ends, stables, isConsistent: true };
+  return { ...NO_TRUNCATION, timeMs, committed, ends, stables, isConsistent: true };
 }

@@ -7,7 +7,7 @@ import { NO_POINTER, pointerOf } from '../parts/archive.ts';
 import type { ArchivePointer } from '../parts/archive.ts';
 import type { MetadataRecord } from '../records.ts';
 import type { LiveTopic, StoredTopic } from '../metadata/topic-image.ts';
-import { restorationOf } from '../topics/undo-commands.ts';
+import { topicRestorationRecords } from '../topics/undo-commands.ts';
 
 /** Stored in place of a leader epoch while the object store still has records that a mirror has truncated. */
 const UNCUT_EPOCH = -2;
@@ -40,10 +40,11 @@ export const isRewound = (
  * Whether the partition's manifest (its index in the object store) still lists records that a
  * mirror has truncated. The next leader rewrites such a manifest before it begins to lead.
  */
-export const listsRewound = ({ lastEpoch }: ArchivePointer): boolean => lastEpoch === UNCUT_EPOCH;
+export const manifestListsRewound = ({ lastEpoch }: ArchivePointer): boolean =>
+  lastEpoch === UNCUT_EPOCH;
 
 /** Returns the metadata records that truncate each partition to its entry in `offsets`; -1 skips a partition. */
-export function rewindOf(
+export function rewindRecordsOf(
   image: ClusterImage,
   topic: LiveTopic,
   offsets: readonly number[],
@@ -58,7 +59,7 @@ export function rewindOf(
       const pointer = { ...endingAt(before, offset), seed: undefined, version: before.version + 1 };
       return [{ kind: 'pointerChange', topicId: topic.id, partition, pointer }];
     }),
-    ...restorationOf(topic, topic.name),
+    ...topicRestorationRecords(topic, topic.name),
   ];
 }
 

@@ -7,7 +7,7 @@ import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { isEligible } from '../image.ts';
 import type { ClusterImage, StoredTopic } from '../image.ts';
-import { addingOf } from './moves.ts';
+import { addingReplicasOf } from './moves.ts';
 import { movingPartitions } from '../metadata/moving-partitions.ts';
 
 type Side = 'leader' | 'follower';
@@ -15,7 +15,7 @@ type Side = 'leader' | 'follower';
 /** `leader.` or `follower.replication.throttled.rate` of a broker; undefined: it has none. */
 export type ThrottleOf = (broker: BrokerId, side: Side) => number | undefined;
 
-export interface LedCopies {
+export interface LeaderCopies {
   readonly copies: readonly {
     readonly topicId: string;
     readonly partition: number;
@@ -27,13 +27,17 @@ export interface LedCopies {
   readonly shares: ReadonlyMap<string, number>;
 }
 
-export function copiesLedBy(image: ClusterImage, id: BrokerId, throttleOf: ThrottleOf): LedCopies {
-  const copies: LedCopies['copies'][number][] = [];
+export function copiesLedBy(
+  image: ClusterImage,
+  id: BrokerId,
+  throttleOf: ThrottleOf,
+): LeaderCopies {
+  const copies: LeaderCopies['copies'][number][] = [];
   const counts = new Map<string, { readonly rate: number; all: number; here: number }>();
   const throttles = new Map<string, number | undefined>();
   for (const { topic, partition, placement, move } of movingPartitions(image)) {
     const { leader, isr } = placement;
-    for (const target of addingOf(placement)) {
+    for (const target of addingReplicasOf(placement)) {
       if (isr.includes(target) || leader === NO_BROKER) continue;
       const rates = new Map<string, number>();
       if (move.bytesPerSecond > 0) rates.set(`move ${move.limitId}`, move.bytesPerSecond);

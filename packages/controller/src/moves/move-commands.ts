@@ -14,18 +14,28 @@ import type {
   MoveOutcome,
   MoveTarget,
 } from '../commands.ts';
-import { changePartition, conditionsOf, mustHandOver, rulesOf } from '../leaders/elections.ts';
+import {
+  changePartition,
+  brokerConditionsOf,
+  mustHandOver,
+  electionRulesOf,
+} from '../leaders/elections.ts';
 import type { ElectionRules } from '../leaders/elections.ts';
 import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '../cluster/features.ts';
 import { isNeverLed } from '../image.ts';
 import type { ClusterImage, PartitionImage, StoredTopic } from '../image.ts';
-import { afterMove, movingTo, replicationFactorOf, targetOf } from './moves.ts';
+import {
+  assignmentAfterMove,
+  assignmentMovingTo,
+  replicationFactorOf,
+  targetReplicasOf,
+} from './moves.ts';
 import type { Assignment } from '../parts/assignment.ts';
 import type { PartitionChangeRecord } from '../parts/partitions.ts';
 import { topicNamed } from '../refusals.ts';
 import { ReplicaBudget } from '../topics/replica-limits.ts';
 import { REPLICATION_FACTOR_MAX } from '../topics/topic-commands.ts';
-import { hiddenLabel, labelOf } from '../metadata/topic-image.ts';
+import { hiddenTopicLabel, topicLabelOf } from '../metadata/topic-image.ts';
 
 /** Maximum number of partitions in one request. */
 const TARGETS_MAX = 100_000;
@@ -98,27 +108,27 @@ function changeFor(
   const topic = topicOf(image, target);
   const known = topic?.partitions[partition];
   if (topic === undefined || known === undefined) throw unknownPartition(image, target, command);
-  const rules = rulesOf(image, topic.config, defaults.topic);
+  const rules = electionRulesOf(image, topic.config, defaults.topic);
   const assignment =
     target.replicas.length === 0
       ? cancelled(image, known, target, rules)
       : started(image, known, target, command);
-  const to = targetOf(assignment);
+  const to = targetReplicasOf(assignment);
   const from = known.move?.from ?? known.replicas;
   if (!keepsMinRacks([...from, ...known.isr, ...known.elr], to, rules.racks)) {
     throw new ApiError(
       'INVALID_REPLICA_ASSIGNMENT',
-      `${partitionName(labelOf(topic), partition)} would span ${describeRackShortage(to, rules.racks)}: ` +
+      `${partitionName(topicLabelOf(topic), partition)} would span ${describeRackShortage(to, rules.racks)}: ` +
         'choose brokers in more racks, or lower that setting first',
     );
   }
   // Enforce `max.broker.partitions`, except for cancellations (no target replicas) and for requests
   // of the balancer (the only caller that sets `topicId`).
   if (target.topicId === undefined && target.replicas.length > 0)
-    budget.take(labelOf(topic), to, targetOf(known));
+    budget.take(topicLabelOf(topic), to, targetReplicasOf(known));
   if (isNeverLed(known)) {
     // A partition that never had a leader is empty, so its reassignment completes at once.
-    const moved = afterMove(assignment);
+    const moved = assignmentAfterMove(assignment);
     return {
       kind: 'partitionChange',
       topicId: topic.id,
@@ -136,7 +146,7 @@ function changeFor(
     partition,
     image: known,
     assignment,
-    conditions: conditionsOf(image),
+    conditions: brokerConditionsOf(image),
     rules,
   });
 }
@@ -153,7 +163,7 @@ function topicOf(image: ClusterImage, { topic, topicId }: MoveTarget): StoredTop
   if (isTopicName(topic)) return image.topicsByName.get(topic);
   const byLabel =
     topicsByLabel.get(image) ??
-    new Map([...image.storedTopics.values()].map((stored) => [hiddenLabel(stored), stored]));
+    new Map([...image.storedTopics.values()].map((stored) => [hiddenTopicLabel(stored), stored]));
   topicsByLabel.set(image, byLabel);
   return byLabel.get(topic);
 }
@@ -205,7 +215,12 @@ function started(
     );
   }
   const { bytesPerSecond = 0, id = '' } = limit ?? {};
-  return movingTo(known, { to, reason, bytesPerSecond, limitId: bytesPerSecond > 0 ? id : '' });
+  return assignmentMovingTo(known, {
+    to,
+    reason,
+    bytesPerSecond,
+    limitId: bytesPerSecond > 0 ? id : '',
+  });
 }
 
 /**
@@ -230,9 +245,14 @@ function cancelled(
   const serves = kept.some((id) => isr.includes(id) && image.brokers.get(id)?.fenced === false);
   const isEnough = kept.length >= Math.min(rules.minIsr(known), complete.length);
   if (serves && isEnough && keepsMinRacks(complete, kept, rules.racks)) {
-    const circumstances = { image: known, conditions: conditionsOf(image), rules };
+    const circumstances = { image: known, conditions: brokerConditionsOf(image), rules };
     return isr.some((id) => !move.from.includes(id) && mustHandOver(id, circumstances))
-      ? movingTo(known, { to: move.from, reason: 'cancel', bytesPerSecond: 0, limitId: '' })
+      ? assignmentMovingTo(known, {
+          to: move.from,
+          reason: 'cancel',
+          bytesPerSecond: 0,
+          limitId: '',
+        })
       : before;
   }
   throw new ApiError(

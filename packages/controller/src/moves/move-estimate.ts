@@ -24,7 +24,7 @@ export interface PlannedCopy {
  * Estimates how long the moves take, from the broker that sends or receives the most.
  * `bytesPerSecond` is their shared rate limit, or 0 for none.
  */
-export function expectedMs(moves: Iterable<PlannedCopy>, bytesPerSecond = 0): number {
+export function estimateMovesMs(moves: Iterable<PlannedCopy>, bytesPerSecond = 0): number {
   const byBroker = new Map<BrokerId | undefined, number>();
   const add = (id: BrokerId | undefined, bytes: number): void =>
     void byBroker.set(id, (byBroker.get(id) ?? 0) + bytes);

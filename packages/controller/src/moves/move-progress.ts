@@ -2,16 +2,16 @@
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { describeRackShortage, keepsMinRacks } from '@relevo/base/in-sync';
-import type { ClusterLoad, Obstacle } from '../brokers/cluster-load.ts';
+import type { ClusterLoad, CopyObstacle } from '../brokers/cluster-load.ts';
 import { isEligible } from '../image.ts';
 import type { ClusterImage } from '../image.ts';
-import { addingOf } from './moves.ts';
+import { addingReplicasOf } from './moves.ts';
 import { movingPartitions } from '../metadata/moving-partitions.ts';
 import type { MovingPartition } from '../metadata/moving-partitions.ts';
 import { rackPolicyOf } from '../topics/racks.ts';
 import { topicSettings } from '../settings/topic-config.ts';
 import type { TopicSettings } from '../settings/topic-config.ts';
-import { labelOf } from '../metadata/topic-image.ts';
+import { topicLabelOf } from '../metadata/topic-image.ts';
 
 const UNKNOWN_MS = -1;
 /** A reassignment is reported as blocked by a full disk if the target broker can store fewer bytes than this. */
@@ -66,7 +66,7 @@ export function progressOfMoves(
   const wanted = new Set(topics);
   let longestMs = waitingBytes > 0 && wanted.size === 0 ? timeFor(all) : 0;
   const moves = measured
-    .filter(({ moving }) => wanted.size === 0 || wanted.has(labelOf(moving.topic)))
+    .filter(({ moving }) => wanted.size === 0 || wanted.has(topicLabelOf(moving.topic)))
     .map(({ moving, own, ofLeader, totalBytes = -1 }) => {
       const stalled = stallOf(moving, image, load, defaults);
       const isKnown = stalled === '' && totalBytes >= 0;
@@ -96,7 +96,7 @@ function backlogOf(
 ): { readonly own: Backlog; readonly totalBytes: number | undefined } {
   const size = load.partition(topic.id, partition)?.bytes;
   const copies = load.broker(placement.leader)?.copies(topic.id, partition);
-  const adding = addingOf(placement);
+  const adding = addingReplicasOf(placement);
   const own = { bytes: 0, bytesPerSecond: 0 };
   if (size === undefined) return { own, totalBytes: undefined };
   for (const id of adding) {
@@ -125,7 +125,7 @@ function stallOf(
   const racks = rackPolicyOf(image, topicSettings(topic.config, defaults));
   if (!keepsMinRacks([...isr, ...elr], move.to, racks))
     return `the target spans ${describeRackShortage(move.to, racks)}: choose another, ${OR_CANCEL}`;
-  const adding = addingOf(placement);
+  const adding = addingReplicasOf(placement);
   const isServing = (id: BrokerId): boolean => isr.includes(id) && isEligible(image, id);
   // Find the replicas that the reassignment waits for: the added replicas that are not in sync. If
   // all added replicas are in sync, look at the whole target assignment instead.
@@ -144,9 +144,9 @@ function stallOf(
   return '';
 }
 
-const isObstacle = (text: string): text is Obstacle => Object.hasOwn(OBSTACLES, text);
+const isObstacle = (text: string): text is CopyObstacle => Object.hasOwn(OBSTACLES, text);
 
-const OBSTACLES: Record<Obstacle, (leader: BrokerId, target: BrokerId) => string> = {
+const OBSTACLES: Record<CopyObstacle, (leader: BrokerId, target: BrokerId) => string> = {
   unconnected: (leader, target) =>
     `broker ${target} does not ask broker ${leader} for the records: check its log, and the network between them`,
   unconfirmed: (leader, target) =>

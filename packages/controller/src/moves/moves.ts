@@ -26,11 +26,11 @@ import type { TopicSettings } from '../settings/topic-config.ts';
  * The partition's replicas after its current reassignment, or its present replicas if none is
  * running.
  */
-export const targetOf = ({ replicas, move }: Assignment): readonly BrokerId[] =>
+export const targetReplicasOf = ({ replicas, move }: Assignment): readonly BrokerId[] =>
   move?.to ?? replicas;
 
 /** The replicas that the move adds. */
-export const addingOf = ({ move }: Assignment): readonly BrokerId[] =>
+export const addingReplicasOf = ({ move }: Assignment): readonly BrokerId[] =>
   move?.to.filter((id) => !move.from.includes(id)) ?? [];
 
 /**
@@ -38,10 +38,12 @@ export const addingOf = ({ move }: Assignment): readonly BrokerId[] =>
  * records: it is neither in sync nor an eligible leader.
  */
 export const isNewReplica = (partition: PartitionImage, id: BrokerId): boolean =>
-  addingOf(partition).includes(id) && !partition.isr.includes(id) && !partition.elr.includes(id);
+  addingReplicasOf(partition).includes(id) &&
+  !partition.isr.includes(id) &&
+  !partition.elr.includes(id);
 
 /** The replicas that the partition loses when its reassignment completes. */
-export const removingOf = ({ replicas, move }: Assignment): readonly BrokerId[] =>
+export const removingReplicasOf = ({ replicas, move }: Assignment): readonly BrokerId[] =>
   move === undefined ? [] : replicas.slice(move.to.length);
 
 /** Returns the partition's replication factor. During a reassignment, that is the original number of replicas. */
@@ -57,7 +59,10 @@ export const minInSyncOf = (settings: TopicSettings, partition: Assignment): num
  * that were added only for the old target are dropped at once, except in-sync replicas and eligible
  * leaders: these hold all acknowledged records, and stay until the reassignment ends.
  */
-export function movingTo(partition: PartitionImage, move: Omit<Move, 'from'>): Assignment {
+export function assignmentMovingTo(
+  partition: PartitionImage,
+  move: Omit<Move, 'from'>,
+): Assignment {
   const { replicas, isr, elr, placedByHand } = partition;
   const from = partition.move?.from ?? replicas;
   const stays = (id: BrokerId): boolean =>
@@ -67,7 +72,7 @@ export function movingTo(partition: PartitionImage, move: Omit<Move, 'from'>): A
 }
 
 /** The replicas that have all acknowledged records. */
-export interface Copies {
+export interface CompleteReplicas {
   /** The members of the ISR and the eligible leader replicas (ELR), except those whose log is offline. */
   readonly complete: readonly BrokerId[];
   /** The replicas that are in sync and could lead now. */
@@ -79,12 +84,16 @@ export interface Copies {
  * and in sync. Also, the partition must be left with as many in-sync replicas as it had originally,
  * unless the replication factor is being lowered. `minIsr` is the minimum ISR size afterwards.
  */
-export function isMoveDone(assignment: Assignment, copies: Copies, minIsr: number): boolean {
-  const adding = addingOf(assignment);
+export function isMoveDone(
+  assignment: Assignment,
+  copies: CompleteReplicas,
+  minIsr: number,
+): boolean {
+  const adding = addingReplicasOf(assignment);
   const isFilled = adding.every((id) => copies.serving.includes(id));
   if (!isFilled) return false;
-  if (removingOf(assignment).length === 0) return true;
-  const to = targetOf(assignment);
+  if (removingReplicasOf(assignment).length === 0) return true;
+  const to = targetReplicasOf(assignment);
   const keeps = (ids: readonly BrokerId[], enough: number): boolean =>
     ids.filter((id) => to.includes(id)).length >=
     Math.max(1, Math.min(ids.length - adding.length, enough));
@@ -95,8 +104,8 @@ export function isMoveDone(assignment: Assignment, copies: Copies, minIsr: numbe
 }
 
 /** Returns the partition's replica assignment once its reassignment has completed. */
-export const afterMove = (assignment: Assignment): Assignment =>
+export const assignmentAfterMove = (assignment: Assignment): Assignment =>
   assignmentOf({
-    replicas: targetOf(assignment),
+    replicas: targetReplicasOf(assignment),
     placedByHand: assignment.placedByHand === true || assignment.move?.reason === 'user',
   });

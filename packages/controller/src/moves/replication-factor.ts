@@ -14,7 +14,7 @@ import type {
 } from '../commands.ts';
 import type { ClusterImage, LiveTopic } from '../image.ts';
 import { checkMovesLevel, decideAlterMoves } from './move-commands.ts';
-import { targetOf } from './moves.ts';
+import { targetReplicasOf } from './moves.ts';
 import { resizeReplicas } from '../topics/placement.ts';
 import { rackPolicyOf } from '../topics/racks.ts';
 import { topicNamed } from '../refusals.ts';
@@ -47,7 +47,7 @@ export function decideSetReplicationFactor(
     // Skip a partition that has the wanted number of replicas, or will have it after its running
     // reassignment. Exception: a reassignment from an earlier change of the replication factor is
     // started again, so that it gets this call's rate limit.
-    if (to.length === targetOf(known).length && known.move?.reason !== reason) return [];
+    if (to.length === targetReplicasOf(known).length && known.move?.reason !== reason) return [];
     return [{ topic: topic.name, partition, from: known.move?.from ?? known.replicas, to }];
   });
   const partitions = moves.map((move) => ({ ...move, replicas: move.to, reason }) as const);
@@ -61,7 +61,7 @@ function checkFactor(image: ClusterImage, { partitions }: LiveTopic, wanted: num
   const live = new Set(liveBrokers(image).map(({ id }) => id));
   const isAway = (id: BrokerId): boolean => !live.has(id) && !image.decommissioning.has(id);
   const most = partitions.reduce(
-    (least, each) => Math.min(least, live.size + targetOf(each).filter(isAway).length),
+    (least, each) => Math.min(least, live.size + targetReplicasOf(each).filter(isAway).length),
     REPLICATION_FACTOR_MAX,
   );
   if (Number.isInteger(wanted) && wanted >= 1 && wanted <= most) return;
@@ -80,7 +80,8 @@ function checkFactor(image: ClusterImage, { partitions }: LiveTopic, wanted: num
  */
 function checkMinInSync(topic: LiveTopic, wanted: number, defaults: ClusterDefaults): void {
   const least = topicSettings(topic.config, defaults.topic).minInsyncReplicas;
-  if (wanted >= least || topic.partitions.every((each) => targetOf(each).length <= wanted)) return;
+  if (wanted >= least || topic.partitions.every((each) => targetReplicasOf(each).length <= wanted))
+    return;
   throw new ApiError(
     'INVALID_REPLICATION_FACTOR',
     `replication factor ${wanted} is below min.insync.replicas of "${topic.name}" (${least}), so writes would be ` +

@@ -8,23 +8,25 @@ import type { Draft } from './part.ts';
 type Key = string | number;
 
 /** A map that is split into smaller maps by the hash of the key. Empty buckets are always removed. */
-export type Buckets<K extends Key, Value> = ReadonlyMap<number, ReadonlyMap<K, Value>>;
+export type BucketedMap<K extends Key, Value> = ReadonlyMap<number, ReadonlyMap<K, Value>>;
 
 const BUCKETS = 251;
 
-export const valueIn = <K extends Key, Value>(map: Buckets<K, Value>, key: K): Value | undefined =>
-  map.get(bucketOf(key))?.get(key);
+export const valueIn = <K extends Key, Value>(
+  map: BucketedMap<K, Value>,
+  key: K,
+): Value | undefined => map.get(bucketOf(key))?.get(key);
 
-export const entriesIn = <K extends Key, Value>(map: Buckets<K, Value>): [K, Value][] =>
+export const entriesIn = <K extends Key, Value>(map: BucketedMap<K, Value>): [K, Value][] =>
   sortedByKey([...map.values()].flatMap((bucket) => [...bucket]));
 
 /** Returns the map with `key` set to `value`, or without the key if `value` is undefined. */
 export function withValue<K extends Key, Value>(
   { writable }: Pick<Draft<unknown>, 'writable'>,
-  map: Buckets<K, Value>,
+  map: BucketedMap<K, Value>,
   key: K,
   value: Value | undefined,
-): Buckets<K, Value> {
+): BucketedMap<K, Value> {
   const at = bucketOf(key);
   const buckets = writable(map);
   const bucket = writable(map.get(at) ?? new Map<K, Value>());

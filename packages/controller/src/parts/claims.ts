@@ -10,7 +10,7 @@ import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
  * How many locks of recent admin changes the metadata keeps, to detect delayed requests that
  * conflict. This is enough for two CreateTopics requests of the maximum size.
  */
-export const CLAIMS_KEPT = 10_000;
+export const CLAIMS_KEPT_MAX = 10_000;
 
 export interface ChangeClaim {
   readonly kind: 'changeClaim';
@@ -44,7 +44,7 @@ export const CLAIM_RECORDS: RecordDefinitions<ChangeClaim, Draft<ClaimsState>> =
       const claims = writable(state.claims);
       claims.delete(claim.subject);
       claims.set(claim.subject, claim);
-      if (claims.size > CLAIMS_KEPT) claims.delete(claims.keys().next().value ?? '');
+      if (claims.size > CLAIMS_KEPT_MAX) claims.delete(claims.keys().next().value ?? '');
       state.claims = claims;
       state.lastClaim = claim.sequence;
     },

@@ -69,7 +69,7 @@ export interface MirroredTopic {
   /** The offsets that a failover would roll this topic back to; undefined if they are not known exactly. */
   readonly moment: TopicMoment | undefined;
   /** The offsets at which this topic last diverged from its counterpart in the other cluster, as in a failover. */
-  readonly cut: Cut | undefined;
+  readonly cut: TruncationPoint | undefined;
   readonly removed: boolean;
 }
 
@@ -110,7 +110,7 @@ export interface TopicMoment {
 }
 
 /** The offsets at which two clusters' copies of a topic diverge, and to which the local copy is truncated. */
-export interface Cut extends Fork {
+export interface TruncationPoint extends Fork {
   /** The wall-clock time that the failover rolls the mirrored topic back to; -1 if unknown. */
   readonly timeMs: number;
   /**
@@ -229,7 +229,7 @@ export const awaitsRewind = ({ phase }: MirroredTopic): boolean =>
  * Returns the offset at which compaction and uploads of a mirrored partition must stop, because a
  * failover may still truncate or abort the later records. Infinity if there is no such limit.
  */
-export function rewindFloorOf(state: MirrorsState, id: Uuid, partition: number): number {
+export function earliestRewindOffsetOf(state: MirrorsState, id: Uuid, partition: number): number {
   const topic = readOnlyTopic(state, id);
   if (topic !== undefined && awaitsRewind(topic)) return 0;
   return topic?.moment ? (topic.moment.stables[partition] ?? 0) : Infinity;

@@ -184,7 +184,10 @@ export const PARTITION_RECORDS: RecordDefinitions<PartitionRecord, PartitionsDra
       });
       for (const replicas of assignment) {
         const partition = topic.partitions.length;
-        setPartition(state, topic, partition, neverLed(replicas), { replicas, placedByHand });
+        setPartition(state, topic, partition, newLeaderlessPartition(replicas), {
+          replicas,
+          placedByHand,
+        });
       }
     },
   },
@@ -261,7 +264,7 @@ export const partitionRecords = (
   }));
 
 /** A partition that has not had a leader yet. It has no records, so every replica is in sync. */
-export const neverLed = (replicas: readonly BrokerId[]): PartitionImage => ({
+export const newLeaderlessPartition = (replicas: readonly BrokerId[]): PartitionImage => ({
   replicas,
   isr: replicas,
   elr: [],

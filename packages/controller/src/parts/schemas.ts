@@ -11,7 +11,7 @@
 import { assert, defined } from '@relevo/base/assert';
 import { contextOf } from '@relevo/domain/schema-contexts';
 import { entriesIn, valueIn, withValue } from './buckets.ts';
-import type { Buckets } from './buckets.ts';
+import type { BucketedMap } from './buckets.ts';
 import { validateText } from './limits.ts';
 import { sortedByKey } from './part.ts';
 import type { Draft, FieldDefinitions, RecordDefinitions } from './part.ts';
@@ -79,7 +79,7 @@ export interface SchemaIds {
 export type SchemaRecord = SchemaEntry | SchemaVersion | SubjectSetting | SchemaIds;
 
 /** A map of maps, none of which is empty. */
-type Nested<Outer extends string | number, Inner, Value> = Buckets<
+type Nested<Outer extends string | number, Inner, Value> = BucketedMap<
   Outer,
   ReadonlyMap<Inner, Value>
 >;
@@ -135,7 +135,7 @@ export const SCHEMA_RECORDS: RecordDefinitions<SchemaRecord, Draft<SchemasState>
       for (const key of new Set([guid, digest]))
         state.schemasByGuid = withNested(draft, state.schemasByGuid, [key, id], true);
       state.lastSchemaId = Math.max(state.lastSchemaId, id);
-      state.registrySize += sizeOf(record) - sizeOf(before);
+      state.registrySize += registrySizeOf(record) - registrySizeOf(before);
     },
   },
   schemaVersion: {
@@ -153,7 +153,7 @@ export const SCHEMA_RECORDS: RecordDefinitions<SchemaRecord, Draft<SchemasState>
       const after = record.removed ? undefined : record;
       state.subjects = withNested(draft, state.subjects, [subject, version], after);
       state.schemaUses = withNested(draft, state.schemaUses, [id, `${subject} ${version}`], after);
-      state.registrySize += sizeOf(after) - sizeOf(before);
+      state.registrySize += registrySizeOf(after) - registrySizeOf(before);
     },
   },
   subjectSetting: {
@@ -165,13 +165,15 @@ export const SCHEMA_RECORDS: RecordDefinitions<SchemaRecord, Draft<SchemasState>
       const before = valueIn(state.subjectSettings, subject)?.get(name);
       const after = record.value === '' ? undefined : record;
       state.subjectSettings = withNested(draft, state.subjectSettings, [subject, name], after);
-      state.registrySize += sizeOf(after) - sizeOf(before);
+      state.registrySize += registrySizeOf(after) - registrySizeOf(before);
     },
   },
 };
 
 /** What a schema, version or setting adds to the size of the registry, in characters. */
-export function sizeOf(record: StoredSchema | { readonly subject: string } | undefined): number {
+export function registrySizeOf(
+  record: StoredSchema | { readonly subject: string } | undefined,
+): number {
   if (record === undefined) return 0;
   if ('subject' in record) return ENTRY_SIZE + record.subject.length;
   const { text, metadata, ruleSet, references, context, unchecked } = record;

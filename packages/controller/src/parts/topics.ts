@@ -15,7 +15,7 @@ import { TEXT_BYTES_MAX } from '@relevo/base/limits';
 import type { Timeline } from '@relevo/domain/timeline';
 import { DELETED_TOPICS_MAX, DeletedTopics } from '../metadata/deleted-topics.ts';
 import { LayeredMap } from '../metadata/layered-map.ts';
-import { recounted } from '../metadata/replica-counts.ts';
+import { updateReplicaCounts } from '../metadata/replica-counts.ts';
 import type { ReplicaCounts } from '../metadata/replica-counts.ts';
 import { isHiddenTopic, isLiveTopic, lastNameOf } from '../metadata/topic-image.ts';
 import type {
@@ -409,7 +409,7 @@ export class TopicsDraft {
       }
     }
     const deletedTopics = this.#base.deletedTopics.with(this.#deleted);
-    const replicaCounts = recounted(this.#base.replicaCounts, partitions, purgedTopics);
+    const replicaCounts = updateReplicaCounts(this.#base.replicaCounts, partitions, purgedTopics);
     const state = { ...reindexed(this.#base, replaced, edited), deletedTopics, replicaCounts };
     const createdTopics = missingIn(this.#base, edited);
     const removedTopics = missingIn(state, replaced);

@@ -7,23 +7,23 @@ import {
   CONTEXT_SETTING,
   contextName,
   contextOf,
-  contextSetTo,
-  qualified,
-  unqualified,
+  parseContextSetting,
+  qualifiedSubject,
+  unqualifiedSubject,
 } from '@relevo/domain/schema-contexts';
 import type { ClusterImage } from '../image.ts';
 import type { SchemasState } from '../parts/schemas.ts';
-import { hasSubject, schemasNamed, subjectNames, usesOf } from './lookups.ts';
+import { hasSubject, schemasNamed, subjectNames, versionsUsingSchema } from './lookups.ts';
 
 type Topics = Pick<ClusterImage, 'topicsByName'>;
 
 /** Returns the schema registry context (namespace) that is configured for the topic, if any. */
 export const contextOfTopic = ({ topicsByName }: Topics, topic: string): string | undefined =>
-  contextSetTo(topicsByName.get(topic)?.config.get(CONTEXT_SETTING));
+  parseContextSetting(topicsByName.get(topic)?.config.get(CONTEXT_SETTING));
 
 /** Prefixes `subject` with the schema registry context (namespace) that is configured for `topic`, if any. */
 export const subjectInTopic = (image: Topics, topic: string, subject: string): string =>
-  qualified(contextOfTopic(image, topic) ?? '', subject);
+  qualifiedSubject(contextOfTopic(image, topic) ?? '', subject);
 
 /**
  * Returns the topic that a schema subject belongs to, if any: `orders` for `orders-key` or
@@ -31,7 +31,7 @@ export const subjectInTopic = (image: Topics, topic: string, subject: string): s
  * topic is configured to use that context.
  */
 export function topicOfSubject(image: Topics, subject: string): string | undefined {
-  const topic = /^(.+)-(?:key|value)$/.exec(unqualified(subject))?.[1];
+  const topic = /^(.+)-(?:key|value)$/.exec(unqualifiedSubject(subject))?.[1];
   return topic && ['', contextOfTopic(image, topic)].includes(contextOf(subject))
     ? topic
     : undefined;
@@ -55,7 +55,7 @@ export function exposedSubjects(
 }
 
 /** Returns the contexts in which `topic` would expose a subject that `mayRead` refuses. */
-export const closedContexts = (
+export const forbiddenContexts = (
   state: SchemasState,
   topic: string,
   mayRead: (subject: string) => boolean,
@@ -73,8 +73,8 @@ export function contextsWithUse(
   id: number | string,
   subject: string,
 ): string[] {
-  const contexts = usesOf(state, id)
-    .filter((use) => unqualified(use.subject) === subject)
+  const contexts = versionsUsingSchema(state, id)
+    .filter((use) => unqualifiedSubject(use.subject) === subject)
     .map((use) => contextOf(use.subject));
   return contexts.includes('') ? [''] : contexts;
 }
@@ -99,7 +99,8 @@ export function contextOfRecord(
   if (found.every(({ digest }) => digest === found[0]?.digest))
     return found.find(({ text }) => text !== '')?.context ?? '';
   const isHidden = (context: string): boolean =>
-    !mayRead(context + subject) && !usesOf(image, id, context).some((use) => mayRead(use.subject));
+    !mayRead(context + subject) &&
+    !versionsUsingSchema(image, id, context).some((use) => mayRead(use.subject));
   const names = found
     .map(({ context }) => (isHidden(context) ? '(hidden)' : `"${contextName(context)}"`))
     .join(', ');

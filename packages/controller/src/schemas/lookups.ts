@@ -1,6 +1,6 @@
 /** Read-only lookups in the schema registry of an image. */
 import { defined } from '@relevo/base/assert';
-import { GLOBAL_CONTEXT, contextOf, referencesIn } from '@relevo/domain/schema-contexts';
+import { GLOBAL_CONTEXT, contextOf, qualifyReferences } from '@relevo/domain/schema-contexts';
 import { entriesIn, valueIn } from '../parts/buckets.ts';
 import { sortedByKey } from '../parts/part.ts';
 import { ALL_SUBJECTS } from '../parts/schemas.ts';
@@ -12,7 +12,7 @@ import type {
 } from '../parts/schemas.ts';
 import { RegistryError } from './registry-error.ts';
 
-export const LATEST = -1;
+export const LATEST_VERSION = -1;
 
 /** The allowed values of each setting of a subject. The first value is the default. */
 export const SUBJECT_SETTINGS = {
@@ -51,16 +51,16 @@ export function settingsOf({ subjectSettings }: SchemasState, subject: string): 
     compatibility: valueOf('compatibility'),
     mode: isOverridden ? 'READONLY_OVERRIDE' : valueOf('mode'),
     normalize: valueOf('normalize'),
-    own: [...(own?.keys() ?? [])].filter((name) => name !== COPIED_BY).sort(),
+    own: [...(own?.keys() ?? [])].filter((name) => name !== COPIED_BY_SETTING).sort(),
     context: contextOf(subject),
   };
 }
 
 /** The name of an internal setting of a schema subject. It records which mirror has copied the subject. */
-export const COPIED_BY = 'mirror';
+export const COPIED_BY_SETTING = 'mirror';
 
 export const mirrorOf = ({ subjectSettings }: SchemasState, subject: string): string =>
-  valueIn(subjectSettings, subject)?.get(COPIED_BY)?.value ?? '';
+  valueIn(subjectSettings, subject)?.get(COPIED_BY_SETTING)?.value ?? '';
 
 export const subjectNames = ({ subjects }: SchemasState): string[] =>
   entriesIn(subjects).map(([name]) => name);
@@ -97,7 +97,7 @@ export function existingVersion(
   const named = valueIn(state.subjects, subject)?.get(version);
   if (named !== undefined && (withDeleted || !named.deleted)) return named;
   const latest = existingVersions(state, subject, withDeleted).at(-1);
-  if (version === LATEST && latest !== undefined) return latest;
+  if (version === LATEST_VERSION && latest !== undefined) return latest;
   throw new RegistryError('noVersion', `Version ${version} not found.`);
 }
 
@@ -127,7 +127,7 @@ export function schemasNamed(
 }
 
 /** Returns the subject versions, including soft-deleted ones, whose schema has the id, GUID or digest `name`. */
-export const usesOf = (
+export const versionsUsingSchema = (
   state: SchemasState,
   name: number | string,
   context?: string,
@@ -151,6 +151,6 @@ export function referrersOf(
     to.subject === subject && versions.has(to.version);
   return entriesIn(state.schemas)
     .flatMap(([, byContext]) => sortedByKey(byContext))
-    .filter(([context, { references }]) => referencesIn(context, references).some(isWanted))
-    .flatMap(([context, { id }]) => usesOf(state, id, context));
+    .filter(([context, { references }]) => qualifyReferences(context, references).some(isWanted))
+    .flatMap(([context, { id }]) => versionsUsingSchema(state, id, context));
 }

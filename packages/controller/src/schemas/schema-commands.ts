@@ -9,14 +9,14 @@ import { ApiError } from '@relevo/base/errors';
 import {
   GLOBAL_CONTEXT,
   contextOf,
-  referencesIn,
-  unqualified,
+  qualifyReferences,
+  unqualifiedSubject,
 } from '@relevo/domain/schema-contexts';
 import { CONTEXTS_LEVEL, METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '../cluster/features.ts';
 import type { ClusterImage } from '../image.ts';
 import { valueIn } from '../parts/buckets.ts';
 import { followsSource, topicsOfMirror } from '../parts/mirrors.ts';
-import { ALL_SUBJECTS, sizeOf } from '../parts/schemas.ts';
+import { ALL_SUBJECTS, registrySizeOf } from '../parts/schemas.ts';
 import type {
   SchemaEntry,
   SchemaRecord,
@@ -36,7 +36,7 @@ import {
   schemasNamed,
   settingsOf,
   subjectNames,
-  usesOf,
+  versionsUsingSchema,
   versionsOf,
 } from './lookups.ts';
 import { RegistryError } from './registry-error.ts';
@@ -118,7 +118,7 @@ export function basisOf(
 ): string {
   const versions = [
     ...versionsOf(state, subject),
-    ...referencesIn(contextOf(subject), references).map((to) =>
+    ...qualifyReferences(contextOf(subject), references).map((to) =>
       valueIn(state.subjects, to.subject)?.get(to.version),
     ),
   ];
@@ -172,7 +172,7 @@ export function planSchemaChange(image: ClusterImage, { subject, change }: Schem
     // full registry in READONLY mode could never be made writable again.
     const isKnown =
       subject === ALL_SUBJECTS || valueIn(image.subjectSettings, subject) !== undefined;
-    if (record.kind !== 'subjectSetting' || !isKnown) growth += sizeOf(record);
+    if (record.kind !== 'subjectSetting' || !isKnown) growth += registrySizeOf(record);
   }
   if (growth === 0 || image.registrySize + growth <= REGISTRY_SIZE_MAX) return plan;
   throw notPermitted(
@@ -228,7 +228,7 @@ function planCopy(state: ClusterImage, subject: string, copy: SubjectCopy): Plan
     records.push({ kind: 'subjectSetting', subject, name, value });
   if (lastId > state.lastSchemaId) records.push({ kind: 'schemaIds', last: lastId });
   if (schema === undefined) return { records, response: DONE };
-  for (const reference of referencesIn(schema.context, schema.references))
+  for (const reference of qualifyReferences(schema.context, schema.references))
     existingVersion(state, reference, true);
   const { id } = schema;
   const entry = entryFor(state, schema);
@@ -251,7 +251,7 @@ function strand(image: ClusterImage, own: SchemaVersion, id: number): SchemaReco
   const cut = topic && image.mirroredTopics.get(topic.id)?.cut;
   if (topic && cut?.timeline && referrersOf(image, subject, new Set([version])).length === 0) {
     const saved =
-      contextOf(subject) + cut.savedTopic + unqualified(subject).slice(topic.name.length);
+      contextOf(subject) + cut.savedTopic + unqualifiedSubject(subject).slice(topic.name.length);
     if (!valueIn(image.subjects, saved)?.has(version))
       return [
         { ...own, subject: saved },
@@ -372,7 +372,7 @@ function planDeletion(
   }));
   if (!permanent) return { records, response: DONE };
   for (const id of new Set([...doomed].map((one) => one.id))) {
-    if (usesOf(state, id, contextOf(subject)).every((one) => doomed.has(one)))
+    if (versionsUsingSchema(state, id, contextOf(subject)).every((one) => doomed.has(one)))
       records.push({
         ...schemaOf(state, { id, subject }),
         text: '',
@@ -396,7 +396,7 @@ function planSettings(
   if (!values.has('mode')) writableMode(state, subject);
   if (values.get('mode') === 'IMPORT' && !force && settingsOf(state, subject).mode !== 'IMPORT') {
     const scope =
-      unqualified(subject) === ''
+      unqualifiedSubject(subject) === ''
         ? subjectNames(state).filter((name) => [contextOf(name), GLOBAL_CONTEXT].includes(subject))
         : [subject];
     if (scope.some((name) => versionsOf(state, name).length > 0))

@@ -1,7 +1,7 @@
 /** Changes the settings of one node, or of all. */
 import { ApiError } from '@relevo/base/errors';
-import type { AlterBrokerSettings, ClusterDefaults, Decision, Nothing } from '../commands.ts';
-import { rulesOf } from '../leaders/elections.ts';
+import type { AlterBrokerSettings, ClusterDefaults, Decision, EmptyAnswer } from '../commands.ts';
+import { electionRulesOf } from '../leaders/elections.ts';
 import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '../cluster/features.ts';
 import type { ClusterImage } from '../image.ts';
 import { ALL_BROKERS } from '../parts/broker-settings.ts';
@@ -9,7 +9,7 @@ import type { BrokerSettingRecord } from '../parts/broker-settings.ts';
 import { checkRackSettings } from '../topics/racks.ts';
 import type { MetadataRecord } from '../records.ts';
 import { replay } from '../replay.ts';
-import { checkedSettings, electionsAfter } from '../topics/topic-commands.ts';
+import { checkedSettings, electionsAfterConfigChange } from '../topics/topic-commands.ts';
 import { topicSettings } from './topic-config.ts';
 
 /** Throws UNSUPPORTED_VERSION while some nodes cannot read broker settings in the metadata. */
@@ -26,7 +26,7 @@ export function decideAlterBrokerSettings(
   image: ClusterImage,
   command: AlterBrokerSettings,
   defaults: ClusterDefaults,
-): Decision<Nothing> {
+): Decision<EmptyAnswer> {
   const { brokerId, set, unset } = command;
   checkBrokerSettingsLevel(image);
   const present = image.brokerSettings.get(brokerId);
@@ -94,6 +94,6 @@ function electionsUnder(
     before.uncleanLeaderElectionEnable === after.uncleanLeaderElectionEnable;
   if (isSame) return [];
   return [...image.storedTopics.values()].flatMap((topic) =>
-    electionsAfter(image, topic, rulesOf(image, topic.config, after)),
+    electionsAfterConfigChange(image, topic, electionRulesOf(image, topic.config, after)),
   );
 }

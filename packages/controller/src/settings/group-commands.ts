@@ -4,7 +4,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { actorKey } from '@relevo/base/rights';
-import type { AlterGroupConfig, Decision, Nothing } from '../commands.ts';
+import type { AlterGroupConfig, Decision, EmptyAnswer } from '../commands.ts';
 import {
   JOBS_LEVEL,
   JOB_NAMES_LEVEL,
@@ -41,7 +41,7 @@ export function checkShareGroupsLevel(image: Pick<ClusterImage, 'features'>): vo
 export function decideAlterGroupConfig(
   image: ClusterImage,
   change: Omit<AlterGroupConfig, 'kind'>,
-): Decision<Nothing> {
+): Decision<EmptyAnswer> {
   const { group, set, unset, onlyIfUnset } = change;
   checkShareGroupsLevel(image);
   const problem = validateGroupId(group);

@@ -3,12 +3,17 @@
  * group are stored as text in the cluster's metadata. A missing setting uses the broker's default.
  */
 import { ApiError } from '@relevo/base/errors';
-import { nearest } from '@relevo/base/nearest';
+import { closestSpelling } from '@relevo/base/nearest';
 import { isTopicName } from '@relevo/base/topic-name';
 import type { ClusterImage } from '../image.ts';
-import { invalidValue, meaningOf, storedValue, typeOfKind } from './setting-kinds.ts';
+import {
+  invalidValue,
+  parseStoredSetting,
+  settingTextToStore,
+  typeOfKind,
+} from './setting-kinds.ts';
 import { boolean, byName, defaultsOf, integer, ofKind, oneOf } from './setting-rows.ts';
-import type { Setting, SettingRow, ValuesOf } from './setting-rows.ts';
+import type { Setting, SettingDefinition, ValuesOf } from './setting-rows.ts';
 import type { DescribedSetting } from './topic-config.ts';
 
 /** Where a share group starts in a partition that it has not read before (`share.auto.offset.reset`). */
@@ -17,7 +22,7 @@ export type ShareOffsetReset =
   | { readonly kind: 'byDuration'; readonly durationMs: number };
 
 /** The parsed settings of a share group. */
-export type ShareSettings = ValuesOf<typeof SHARE_ROWS>;
+export type ShareSettings = ValuesOf<typeof SHARE_SETTING_DEFINITIONS>;
 
 export const DEAD_LETTER_SETTING = 'errors.deadletterqueue.topic.name';
 export const JITTER_SETTING = 'share.retry.backoff.jitter';
@@ -25,7 +30,7 @@ export const JITTER_SETTING = 'share.retry.backoff.jitter';
 const HOUR_MS = 3600 * 1000;
 const DAY_MS = 24 * HOUR_MS;
 
-interface ShareRow extends SettingRow {
+interface ShareRow extends SettingDefinition {
   /**
    * The syntax of a text setting. `parse` returns undefined for invalid text, and `valid` describes
    * the allowed values for the error message.
@@ -33,7 +38,7 @@ interface ShareRow extends SettingRow {
   readonly syntax?: { readonly parse: (value: string) => unknown; readonly valid: string };
 }
 
-export const SHARE_ROWS = {
+export const SHARE_SETTING_DEFINITIONS = {
   deadLetterTopic: {
     name: DEAD_LETTER_SETTING,
     schema: ofKind({ type: 'text' }).default(''),
@@ -127,13 +132,13 @@ export const SHARE_ROWS = {
   },
 } satisfies Record<string, ShareRow>;
 
-export const SHARE_DEFAULTS: ShareSettings = defaultsOf(SHARE_ROWS);
+export const SHARE_DEFAULTS: ShareSettings = defaultsOf(SHARE_SETTING_DEFINITIONS);
 
 /** A group's rate limit, or 0 if it has none. */
 export const jobsPerMsOf = ({ rateLimitMax, rateLimitPerMs }: ShareSettings): number =>
   rateLimitMax / rateLimitPerMs;
 
-const SETTINGS = byName<keyof ShareSettings, ShareRow>(SHARE_ROWS);
+const SETTINGS = byName<keyof ShareSettings, ShareRow>(SHARE_SETTING_DEFINITIONS);
 
 type WithGroups = Pick<ClusterImage, 'groupSettings'>;
 
@@ -161,7 +166,9 @@ export function shareSettingsOf(
     // Ignore unknown settings and values: a controller of a newer version may have stored them.
     const setting = SETTINGS.get(name);
     if (setting === undefined) continue;
-    const meaning = setting.syntax ? setting.syntax.parse(value) : meaningOf(setting.kind, value);
+    const meaning = setting.syntax
+      ? setting.syntax.parse(value)
+      : parseStoredSetting(setting.kind, value);
     if (meaning !== undefined) Object.assign(settings, { [setting.field]: meaning });
   }
   parsed.set(defaults, cache.set(config, settings));
@@ -171,7 +178,7 @@ export function shareSettingsOf(
 /** Returns the text to store. Throws INVALID_CONFIG for an unknown setting or an invalid value. */
 export function checkGroupSetting(name: string, given: string): string {
   const { kind, syntax } = settingNamed(name);
-  const value = storedValue(name, kind, given);
+  const value = settingTextToStore(name, kind, given);
   if (syntax && syntax.parse(value) === undefined) throw invalidValue(name, given, syntax.valid);
   return value;
 }
@@ -183,7 +190,7 @@ function settingNamed(name: string): Setting<keyof ShareSettings, ShareRow> {
   const setting = SETTINGS.get(name);
   if (setting !== undefined) return setting;
   const shown = name.slice(0, 100);
-  const guess = nearest(shown, SETTINGS.keys());
+  const guess = closestSpelling(shown, SETTINGS.keys());
   const hint =
     guess === undefined
       ? `the settings are ${[...SETTINGS.keys()].join(', ')}`

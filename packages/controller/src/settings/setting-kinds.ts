@@ -31,7 +31,7 @@ const NO_LIMIT = Number.MAX_SAFE_INTEGER;
  * The text to store for a value that a user has given. It may have spaces around it, TRUE instead of true, repeated
  * items, and numbers up to 2^63 - 1, as in Kafka. Throws INVALID_CONFIG.
  */
-export function storedValue(name: string, kind: SettingKind, given: string): string {
+export function settingTextToStore(name: string, kind: SettingKind, given: string): string {
   const value = given.trim();
   if (utf8Encode(value).length > TEXT_BYTES_MAX) {
     throw invalidValue(name, given, `a value of up to ${TEXT_BYTES_MAX} bytes`);
@@ -40,7 +40,7 @@ export function storedValue(name: string, kind: SettingKind, given: string): str
   if (kind.type === 'list') {
     const items = itemsOf(value);
     const list = (kind.values === undefined ? items : [...new Set(items)]).join(',');
-    if (meaningOf(kind, list) !== undefined) return list;
+    if (parseStoredSetting(kind, list) !== undefined) return list;
     throw invalidValue(name, given, `${kind.values?.join(' or ')}, or a list of them`);
   }
   if (kind.type === 'oneOf') {
@@ -60,7 +60,10 @@ export function storedValue(name: string, kind: SettingKind, given: string): str
  * Parses the stored text of a setting. Returns undefined for a value that this version does not
  * know.
  */
-export function meaningOf(kind: SettingKind, value: string): string | number | boolean | undefined {
+export function parseStoredSetting(
+  kind: SettingKind,
+  value: string,
+): string | number | boolean | undefined {
   if (kind.type === 'text') return value;
   if (kind.type === 'list') {
     const items = itemsOf(value);

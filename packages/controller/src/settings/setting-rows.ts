@@ -2,9 +2,9 @@
 import type { SettingKind } from './setting-kinds.ts';
 
 /** A table of setting definitions, keyed by the property name that holds each parsed value. */
-export type SettingRows = Readonly<Record<string, SettingRow>>;
+export type SettingDefinitions = Readonly<Record<string, SettingDefinition>>;
 
-export interface SettingRow {
+export interface SettingDefinition {
   /** The setting's public name, such as `retention.ms`. */
   readonly name: string;
   /** The setting's type, check and default. */
@@ -14,22 +14,22 @@ export interface SettingRow {
 }
 
 /** The parsed values of the settings in `Rows`, by field. */
-export type ValuesOf<Rows extends SettingRows> = {
+export type ValuesOf<Rows extends SettingDefinitions> = {
   readonly [Field in keyof Rows]: Rows[Field]['schema']['byDefault'];
 };
 
-export const defaultsOf = <Rows extends SettingRows>(rows: Rows): ValuesOf<Rows> =>
+export const defaultsOf = <Rows extends SettingDefinitions>(rows: Rows): ValuesOf<Rows> =>
   Object.fromEntries(
     Object.entries(rows).map(([field, { schema }]) => [field, schema.byDefault]),
   ) as ValuesOf<Rows>;
 
 /** A setting's definition, plus the name of the property (`field`) that holds its parsed value. */
-export type Setting<Field, Row = SettingRow> = Row & {
+export type Setting<Field, Row = SettingDefinition> = Row & {
   readonly field: Field;
   readonly kind: SettingKind;
 };
 
-export const byName = <Field extends string, Row extends SettingRow>(
+export const byName = <Field extends string, Row extends SettingDefinition>(
   rows: Readonly<Record<Field, Row>>,
 ): ReadonlyMap<string, Setting<Field, Row>> =>
   new Map(

@@ -4,20 +4,20 @@
  * (`ClusterDefaults.topic`).
  */
 import { ApiError } from '@relevo/base/errors';
-import { nearest } from '@relevo/base/nearest';
-import { meaningOf, storedValue, typeOfKind } from './setting-kinds.ts';
+import { closestSpelling } from '@relevo/base/nearest';
+import { parseStoredSetting, settingTextToStore, typeOfKind } from './setting-kinds.ts';
 import type { SettingKind, SettingType } from './setting-kinds.ts';
 import { byName, defaultsOf } from './setting-rows.ts';
-import type { SettingRow, ValuesOf } from './setting-rows.ts';
+import type { SettingDefinition, ValuesOf } from './setting-rows.ts';
 import { SETTINGS_WITHOUT_EFFECT } from './settings-without-effect.ts';
-import { TOPIC_ROWS } from './topic-setting-table.ts';
+import { TOPIC_SETTING_DEFINITIONS } from './topic-setting-table.ts';
 
 /** The parsed settings of a topic. */
-export type TopicSettings = ValuesOf<typeof TOPIC_ROWS>;
+export type TopicSettings = ValuesOf<typeof TOPIC_SETTING_DEFINITIONS>;
 
-export const TOPIC_DEFAULTS: TopicSettings = defaultsOf(TOPIC_ROWS);
+export const TOPIC_DEFAULTS: TopicSettings = defaultsOf(TOPIC_SETTING_DEFINITIONS);
 
-const SETTINGS = byName<keyof TopicSettings, SettingRow>(TOPIC_ROWS);
+const SETTINGS = byName<keyof TopicSettings, SettingDefinition>(TOPIC_SETTING_DEFINITIONS);
 
 /** Returns what a topic setting means; undefined if it is unknown or has no effect. */
 export const topicSettingText = (name: string): string | undefined => SETTINGS.get(name)?.text;
@@ -42,7 +42,7 @@ const kindOf = (name: string): SettingKind | undefined =>
 export function checkTopicSetting(name: string, value: string): string {
   const kind = kindOf(name);
   if (kind === undefined) throw unknownSetting(name);
-  return storedValue(name, kind, value);
+  return settingTextToStore(name, kind, value);
 }
 
 export function checkTopicSettingName(name: string): void {
@@ -50,7 +50,7 @@ export function checkTopicSettingName(name: string): void {
 }
 
 function unknownSetting(name: string): ApiError {
-  const guess = nearest(name, [...SETTINGS.keys(), ...SETTINGS_WITHOUT_EFFECT.keys()]);
+  const guess = closestSpelling(name, [...SETTINGS.keys(), ...SETTINGS_WITHOUT_EFFECT.keys()]);
   const hint =
     guess === undefined
       ? `the settings are ${TOPIC_SETTING_NAMES.join(', ')}`
@@ -68,10 +68,10 @@ export function topicSettings(
   for (const [name, value] of config) {
     const setting = SETTINGS.get(name);
     // Ignore unknown settings and values: a controller of a newer version may have stored them.
-    const known = setting && meaningOf(setting.kind, value);
+    const known = setting && parseStoredSetting(setting.kind, value);
     if (setting !== undefined && known !== undefined) settings[setting.field] = known;
   }
-  // `meaningOf` has returned a value of the right type for each field.
+  // `parseStoredSetting` has returned a value of the right type for each field.
   return settings as unknown as TopicSettings;
 }
 

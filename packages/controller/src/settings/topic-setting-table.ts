@@ -2,7 +2,7 @@
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { CONTEXT_SETTING } from '@relevo/domain/schema-contexts';
 import { boolean, integer, ofKind, oneOf } from './setting-rows.ts';
-import type { SettingRows } from './setting-rows.ts';
+import type { SettingDefinitions } from './setting-rows.ts';
 
 type CleanupPolicy = '' | 'delete' | 'compact' | 'compact,delete';
 
@@ -17,7 +17,7 @@ const STRATEGIES = ['', 'io.confluent.kafka.serializers.subject.'].flatMap((path
   ['Topic', 'Record', 'TopicRecord'].map((name) => `${path}${name}NameStrategy`),
 );
 
-export const TOPIC_ROWS = {
+export const TOPIC_SETTING_DEFINITIONS = {
   cleanupPolicy: {
     name: 'cleanup.policy',
     schema: ofKind<CleanupPolicy>({ type: 'list', values: ['delete', 'compact'] }).default(
@@ -241,4 +241,4 @@ export const TOPIC_ROWS = {
       "Checks values against the topic's schemas. `count` writes the invalid ones and notes their " +
       'producers; `refuse` does not write them.',
   },
-} satisfies SettingRows;
+} satisfies SettingDefinitions;

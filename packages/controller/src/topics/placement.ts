@@ -18,7 +18,7 @@
 import { assert, defined } from '@relevo/base/assert';
 import type { BrokerId } from '@relevo/base/ids';
 import type { BrokerImage, ClusterImage, PartitionImage } from '../image.ts';
-import { targetOf } from '../moves/moves.ts';
+import { targetReplicasOf } from '../moves/moves.ts';
 import { leaderRank } from './racks.ts';
 import type { RackPolicy } from './racks.ts';
 
@@ -129,7 +129,9 @@ export function resizeReplicas(
   const byId = new Map(loads.map((load) => [load.id, load]));
   const live = loads.filter((load) => brokers.some(({ id }) => id === load.id));
   return existing.map((partition) => {
-    let chosen = targetOf(partition).map((id) => defined(byId.get(id), 'a registered broker'));
+    let chosen = targetReplicasOf(partition).map((id) =>
+      defined(byId.get(id), 'a registered broker'),
+    );
     const serves = (load: Load): number =>
       Number(partition.isr.includes(load.id) && live.includes(load)) +
       Number(partition.isr.includes(load.id) || partition.elr.includes(load.id));
@@ -201,7 +203,7 @@ function loadsOf(image: ClusterImage, request: Omit<PlacementRequest, 'count'>):
   }));
   const byId = new Map(loads.map((load) => [load.id, load]));
   for (const partition of request.existing) {
-    targetOf(partition).forEach((id, position) => {
+    targetReplicasOf(partition).forEach((id, position) => {
       const load = byId.get(id);
       if (load === undefined) return;
       load.topicReplicas++;

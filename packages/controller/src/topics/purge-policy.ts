@@ -63,7 +63,7 @@ export class PurgePolicy {
     this.#futureDates.keepOnly(image.hiddenTopics);
     for (const topic of hidden) {
       const { deletedMs } = topic.deletion;
-      const countedMs = this.#futureDates.countedMs(topic.id, deletedMs, now);
+      const countedMs = this.#futureDates.elapsedSinceSeenMs(topic.id, deletedMs, now);
       if (Math.max((now.expiryMs ?? now.wallMs) - deletedMs, countedMs) >= periodMs)
         due.set(topic, 'time');
       else if (partitions > partitionsMax && topic !== hidden.at(-1)) due.set(topic, 'partitions');

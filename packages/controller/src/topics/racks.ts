@@ -7,14 +7,14 @@
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { describeRackShortage, racksOf, spansRacks } from '@relevo/base/in-sync';
+import { describeRackShortage, distinctRacksOf, spansRacks } from '@relevo/base/in-sync';
 import type { RackRule } from '@relevo/base/in-sync';
 import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '../cluster/features.ts';
 import type { ClusterImage, StoredTopic } from '../image.ts';
-import { removingOf, targetOf } from '../moves/moves.ts';
+import { removingReplicasOf, targetReplicasOf } from '../moves/moves.ts';
 import type { Assignment } from '../parts/assignment.ts';
 import type { TopicSettings } from '../settings/topic-config.ts';
-import { labelOf } from '../metadata/topic-image.ts';
+import { topicLabelOf } from '../metadata/topic-image.ts';
 
 export interface RackPolicy extends RackRule {
   /** The racks in which partition leaders should be (`leader.preferred.racks`), the most preferred first. */
@@ -61,8 +61,8 @@ export const byLeaderRank = (ids: readonly BrokerId[], policy: RackPolicy): Brok
 export function inPreferredOrder(assignment: Assignment, policy: RackPolicy): Assignment {
   if (policy.preferred.length === 0) return assignment;
   const { move, placedByHand } = assignment;
-  const to = byLeaderRank(targetOf(assignment), policy);
-  const replicas = [...to, ...byLeaderRank(removingOf(assignment), policy)];
+  const to = byLeaderRank(targetReplicasOf(assignment), policy);
+  const replicas = [...to, ...byLeaderRank(removingReplicasOf(assignment), policy)];
   return { replicas, move: move && { ...move, to }, placedByHand };
 }
 
@@ -88,7 +88,7 @@ export function checkRackSettings(
   { before, after }: { readonly before: TopicSettings; readonly after: TopicSettings },
   topic?: StoredTopic,
 ): void {
-  const known = racksOf(image.brokers.keys(), image);
+  const known = distinctRacksOf(image.brokers.keys(), image);
   const accepted = [...known, ...preferredRacksOf(before)];
   const refuse = (what: string): ApiError => {
     const racks =
@@ -104,11 +104,11 @@ export function checkRackSettings(
   if (after.minInsyncRacks > known.length)
     throw refuse(`min.insync.racks is ${after.minInsyncRacks}`);
   const policy = rackPolicyOf(image, after);
-  topic?.partitions.map(targetOf).forEach((replicas, number) => {
+  topic?.partitions.map(targetReplicasOf).forEach((replicas, number) => {
     if (spansRacks(replicas, policy)) return;
     throw new ApiError(
       'INVALID_CONFIG',
-      `${partitionName(labelOf(topic), number)} would refuse all writes with acks=all. Its replicas span ` +
+      `${partitionName(topicLabelOf(topic), number)} would refuse all writes with acks=all. Its replicas span ` +
         `${describeRackShortage(replicas, policy)}: first move or add replicas, or give that topic a lower value`,
     );
   });

@@ -25,9 +25,14 @@ import type {
   Decision,
   DeleteTopic,
   DeleteTopicAnswer,
-  Nothing,
+  EmptyAnswer,
 } from '../commands.ts';
-import { changePartition, conditionsOf, electLeader, rulesOf } from '../leaders/elections.ts';
+import {
+  changePartition,
+  brokerConditionsOf,
+  electLeader,
+  electionRulesOf,
+} from '../leaders/elections.ts';
 import type { ElectionRules } from '../leaders/elections.ts';
 import {
   ALL_SETTINGS_LEVEL,
@@ -43,7 +48,7 @@ import {
 import { isDegraded, isEligible, isNeverLed } from '../image.ts';
 import type { BrokerImage, ClusterImage, LiveTopic, StoredTopic } from '../image.ts';
 import { FOLLOWED_SETTINGS } from '../mirrors/mirror-rules.ts';
-import { targetOf } from '../moves/moves.ts';
+import { targetReplicasOf } from '../moves/moves.ts';
 import type { PartitionCreationRecord, PartitionsCreationRecord } from '../parts/partitions.ts';
 import { placeReplicas } from './placement.ts';
 import { byLeaderRank, checkRackSettings, rackPolicyOf } from './racks.ts';
@@ -59,7 +64,7 @@ import {
   topicSettings,
 } from '../settings/topic-config.ts';
 import type { TopicSettings } from '../settings/topic-config.ts';
-import { labelOf } from '../metadata/topic-image.ts';
+import { topicLabelOf } from '../metadata/topic-image.ts';
 import { checkTopicName } from './topic-names.ts';
 import { checkAllowed } from './topic-state.ts';
 
@@ -161,7 +166,7 @@ const alreadyCreated = (topic: LiveTopic): Decision<CreateTopicAnswer> => ({
   response: {
     topicId: topic.id,
     partitions: topic.partitions.length,
-    replicationFactor: factorOfTopic(topic),
+    replicationFactor: replicationFactorOfTopic(topic),
   },
 });
 
@@ -169,8 +174,8 @@ const alreadyCreated = (topic: LiveTopic): Decision<CreateTopicAnswer> => ({
  * The replication factor for new partitions of the topic: the number of replicas that partition 0
  * will have once any reassignment in progress has finished.
  */
-export const factorOfTopic = ({ partitions: [first] }: LiveTopic): number =>
-  first === undefined ? 0 : targetOf(first).length;
+export const replicationFactorOfTopic = ({ partitions: [first] }: LiveTopic): number =>
+  first === undefined ? 0 : targetReplicasOf(first).length;
 
 const isReserved = (name: string): boolean =>
   RESERVED_NAMES.has(name) || name.startsWith(RESERVED_PREFIX);
@@ -257,10 +262,10 @@ export function checkTopicId(
     throw new ApiError('INVALID_REQUEST', message);
   }
   const holder = image.storedTopics.get(topicId);
-  if (holder === undefined || labelOf(holder) === name) return;
+  if (holder === undefined || topicLabelOf(holder) === name) return;
   throw new ApiError(
     'INVALID_REQUEST',
-    `the topic id ${topicId} belongs to topic "${labelOf(holder)}": use a new one for "${name}"`,
+    `the topic id ${topicId} belongs to topic "${topicLabelOf(holder)}": use a new one for "${name}"`,
   );
 }
 
@@ -445,7 +450,7 @@ export function newPartition(
     replicas: where.replicas,
     isr,
     leader: NO_BROKER,
-    conditions: conditionsOf(image),
+    conditions: brokerConditionsOf(image),
     isDegraded: (id) => isDegraded(image, id),
     uncleanAllowed: false,
   });
@@ -572,7 +577,7 @@ function chosenForNew(
   { replicasPerBrokerMax: replicasMax }: ClusterDefaults,
   racks: RackPolicy,
 ): BrokerId[][] {
-  const replicationFactor = factorOfTopic(topic);
+  const replicationFactor = replicationFactorOfTopic(topic);
   const brokers = liveBrokers(image);
   checkReplicationFactor(replicationFactor, brokers.length, true);
   const { partitions: existing } = topic;
@@ -603,7 +608,7 @@ function checkChosenForNew(
         'give the replicas of each new partition, and none for existing ones',
     );
   }
-  const factor = factorOfTopic(topic);
+  const factor = replicationFactorOfTopic(topic);
   checkReplicas(image, { name, first: partitions.length, factor, assignment });
 }
 
@@ -611,7 +616,7 @@ export function decideAlterTopicConfig(
   image: ClusterImage,
   command: AlterTopicConfig,
   defaults: ClusterDefaults,
-): Decision<Nothing> {
+): Decision<EmptyAnswer> {
   const topic = topicNamed(image, command.topic);
   const { unset } = command;
   const set = checkedSettings(image, command.set);
@@ -642,7 +647,9 @@ export function decideAlterTopicConfig(
   // values that an older version has accepted must not block changes to other settings.
   if ([...set.keys()].some((name) => name.endsWith('.compaction.lag.ms')))
     checkCompactionLags(after);
-  records.push(...electionsAfter(image, topic, rulesOf(image, config, defaults.topic)));
+  records.push(
+    ...electionsAfterConfigChange(image, topic, electionRulesOf(image, config, defaults.topic)),
+  );
   return { records, atomic: true, response: {} };
 }
 
@@ -651,12 +658,12 @@ export function decideAlterTopicConfig(
  * changes. For example, enabling unclean elections may give a partition a leader, and lowering
  * `min.insync.replicas` may clear its eligible leader replicas (ELR).
  */
-export function electionsAfter(
+export function electionsAfterConfigChange(
   image: ClusterImage,
   topic: StoredTopic,
   rules: ElectionRules,
 ): readonly MetadataRecord[] {
-  const conditions = conditionsOf(image);
+  const conditions = brokerConditionsOf(image);
   return topic.partitions.flatMap((partition, number) => {
     if (isNeverLed(partition)) return [];
     const change = changePartition({

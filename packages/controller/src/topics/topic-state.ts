@@ -61,7 +61,7 @@ export function decideAction(
 }
 
 /** Returns an error if the topic's state forbids the action. `attempt` describes the action in the error message. */
-export function refusalByState(
+export function topicStateError(
   image: ClusterImage,
   topicId: string | undefined,
   action: TopicAction,
@@ -83,8 +83,8 @@ export function refusalByState(
 }
 
 /** Throws an ApiError if the topic's state, such as being frozen or mirrored, forbids the action. */
-export function checkAllowed(...question: Parameters<typeof refusalByState>): void {
-  const refusal = refusalByState(...question);
+export function checkAllowed(...question: Parameters<typeof topicStateError>): void {
+  const refusal = topicStateError(...question);
   if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
 }
 
@@ -92,5 +92,5 @@ export function checkAllowed(...question: Parameters<typeof refusalByState>): vo
  * Whether an error was caused by `topic.frozen=true`. It matches on the message, because other
  * errors have the code POLICY_VIOLATION too, and released SDKs depend on that code.
  */
-export const isFrozenRefusal = ({ code, message }: Refusal): boolean =>
+export const isFrozenTopicError = ({ code, message }: Refusal): boolean =>
   code === 'POLICY_VIOLATION' && message.includes(FROZEN_TEXT);

@@ -4,48 +4,51 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
-import { unchanged } from '../activation.ts';
-import { decided } from '../commands.ts';
-import type { Decision, DeletionRef, Nothing, PurgeTopic, RestoreTopic } from '../commands.ts';
+import { emptyPartitionChange } from '../activation.ts';
+import { decisionOf } from '../commands.ts';
+import type { Decision, DeletionRef, EmptyAnswer, PurgeTopic, RestoreTopic } from '../commands.ts';
 import type { ClusterImage, StoredTopic } from '../image.ts';
 import type { MetadataRecord } from '../records.ts';
 import { checkNotReserved } from './topic-commands.ts';
 import { checkTopicName } from './topic-names.ts';
 import { checkAllowed } from './topic-state.ts';
 
-export function decideRestoreTopic(image: ClusterImage, command: RestoreTopic): Decision<Nothing> {
+export function decideRestoreTopic(
+  image: ClusterImage,
+  command: RestoreTopic,
+): Decision<EmptyAnswer> {
   const { topicId, name } = command;
   checkTopicName(name);
   checkNotReserved(name);
   const namesake = image.topicsByName.get(name);
-  if (namesake?.id === topicId) return decided([]);
+  if (namesake?.id === topicId) return decisionOf([]);
   const topic = hiddenTopic(image, command);
   if (name !== topic.deletion?.name) checkAllowed(image, topicId, 'alter', 'rename it');
   if (namesake !== undefined) {
     const message = `topic "${name}" already exists: restore under another name, or delete that topic first`;
     throw new ApiError('TOPIC_ALREADY_EXISTS', message);
   }
-  return decided(restorationOf(topic, name));
+  return decisionOf(topicRestorationRecords(topic, name));
 }
 
 /**
  * Returns the metadata records that restore a deleted topic under `name`. They start new leader
  * epochs, so every replica can tell whether a batch was written before or after the restore.
  */
-export function restorationOf(
+export function topicRestorationRecords(
   { id: topicId, partitions }: StoredTopic,
   name: string,
 ): MetadataRecord[] {
   const afterEpochs = partitions.map(({ leaderEpoch }) => leaderEpoch);
   const elections = partitions.flatMap(({ leader }, number) =>
-    leader === NO_BROKER ? [] : [{ ...unchanged(topicId, number), leader }],
+    leader === NO_BROKER ? [] : [{ ...emptyPartitionChange(topicId, number), leader }],
   );
   return [{ kind: 'topicRestoration', topicId, name, afterEpochs }, ...elections];
 }
 
-export function decidePurgeTopic(image: ClusterImage, command: PurgeTopic): Decision<Nothing> {
-  if (image.deletedTopics.has(command.topicId)) return decided([]);
-  return decided([{ kind: 'topicRemoval', topicId: hiddenTopic(image, command).id }]);
+export function decidePurgeTopic(image: ClusterImage, command: PurgeTopic): Decision<EmptyAnswer> {
+  if (image.deletedTopics.has(command.topicId)) return decisionOf([]);
+  return decisionOf([{ kind: 'topicRemoval', topicId: hiddenTopic(image, command).id }]);
 }
 
 function hiddenTopic(image: ClusterImage, { topicId, deletedMs }: DeletionRef): StoredTopic {

@@ -23,7 +23,7 @@ export const KEYS_TOPIC = '__relevo_idempotency';
 /** Labels queues that read several mirrored topics, one of which has already failed over to this cluster. */
 export const MOVED_QUEUES = 'these queues have moved with an earlier part';
 /** Labels producers to fence, because truncating a mirrored topic would discard their pending offset commits. */
-export const CUT_PRODUCERS = 'these producers must be fenced first';
+export const TRUNCATED_PRODUCERS = 'these producers must be fenced first';
 
 interface Fields {
   /** A warning for the operator about state of the source cluster that the mirror cannot copy. */
@@ -82,12 +82,12 @@ export const ofType = <Type extends Entry['type']>(
   );
 
 /** Splits MQTT's key of a partition, `TOPIC_ID/PARTITION`. */
-export function splitKey(key: string): [topicId: string, partition: number] {
+export function splitPartitionKey(key: string): [topicId: string, partition: number] {
   const slash = key.lastIndexOf('/');
   return [key.slice(0, slash), Number(key.slice(slash + 1))];
 }
 
-export interface AdoptedTopic {
+export interface ImportedTopic {
   readonly topicId: string;
   readonly name: string;
   readonly storageName: string;
@@ -102,12 +102,12 @@ export interface AdoptedTopic {
  * A request that a coordinator import state, such as group offsets, that a mirror has copied from
  * its source cluster. It is idempotent, even if another attempt is running or stopped halfway.
  */
-export interface Adoption {
+export interface StateImport {
   readonly phase: 'mirroring' | 'promoting' | 'rewinding' | 'rejoining';
   /** The mirrored topics whose offsets, queues and sessions are imported, by their topic id in this cluster. */
-  readonly topics: ReadonlyMap<string, AdoptedTopic>;
+  readonly topics: ReadonlyMap<string, ImportedTopic>;
   /** All topics that the mirror has copied into this cluster, keyed by their topic id in the source cluster. */
-  readonly copies: ReadonlyMap<string, AdoptedTopic>;
+  readonly copies: ReadonlyMap<string, ImportedTopic>;
   readonly entries: readonly Entry[];
   /** If true, the import changes no group offsets if it would have to discard an open transaction's offset commit. */
   readonly sparesTransactions: boolean;
@@ -120,18 +120,18 @@ export interface Adoption {
 }
 
 /** Returns the local mirror of the source cluster's topic `sourceId`, if its state is being imported now. */
-export const targetOf = (
-  { topics, copies }: Adoption,
+export const localMirrorOf = (
+  { topics, copies }: StateImport,
   sourceId: string,
-): AdoptedTopic | undefined => topics.get(copies.get(sourceId)?.topicId ?? '');
+): ImportedTopic | undefined => topics.get(copies.get(sourceId)?.topicId ?? '');
 
-export const cutsLogs = ({ phase }: Adoption): boolean =>
+export const truncatesLogs = ({ phase }: StateImport): boolean =>
   phase === 'rewinding' || phase === 'rejoining';
 
 /** A coordinator that can take over state that a mirror has copied from another cluster. */
-export interface Adopter {
-  adopt(adoption: Adoption): Steps;
+export interface StateImporter {
+  importState(adoption: StateImport): Steps;
 }
 
-export const BEYOND_CUT =
+export const BEYOND_TRUNCATION =
   'these groups have read records at this site that are now removed, so check what they have made of them';

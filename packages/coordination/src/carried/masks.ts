@@ -23,7 +23,7 @@ import {
   shareSnapshotRecord,
   transactionLogRecord,
 } from '@relevo/kafka-protocol/gen/record-kinds';
-import { idInKey } from '../schedules/stored-schedule.ts';
+import { scheduleIdInKey } from '../schedules/stored-schedule.ts';
 import type { CoordinatorRecord } from '../shard.ts';
 import { WINDOW_TYPES } from '../shares/share-states.ts';
 import { TRANSACTION_STATES } from '../transactions/transaction.ts';
@@ -40,7 +40,7 @@ export const MASKABLE_TOPICS: readonly string[] = [...MOMENT_TOPICS, SCHEDULES_T
 
 const [HIDDEN, DECISION] = [0x7fff, 0x7ffe];
 
-export interface Mask {
+export interface RedactionMask {
   readonly showsOffset: (group: string, storageName: string) => boolean;
   readonly showsQueue: (group: string, topicId: string) => boolean;
   readonly showsSchedules: (topicId: string) => boolean;
@@ -48,7 +48,7 @@ export interface Mask {
 }
 
 /** Redacts a record of a coordinator's internal topic in place, unless `mask` allows the mirror to see it. */
-export function applyMask(mask: Mask, topic: string, record: CoordinatorRecord): void {
+export function redactRecord(mask: RedactionMask, topic: string, record: CoordinatorRecord): void {
   if (isShown(mask, topic, record)) return;
   const { key, value } = record;
   const isTransaction =
@@ -62,15 +62,18 @@ export function applyMask(mask: Mask, topic: string, record: CoordinatorRecord):
 }
 
 /** Replays a redacted `__transaction_state` record, to track the ids of the producers in PrepareCommit. */
-export function replayDecision(committing: Set<number>, { key, value }: CoordinatorRecord): void {
+export function replayTransactionDecision(
+  committing: Set<number>,
+  { key, value }: CoordinatorRecord,
+): void {
   if (value === null || recordType(key) !== DECISION) return;
   const producerId = Number(viewOf(value).getBigInt64(0));
   if (value[8] === 1) committing.add(producerId);
   else committing.delete(producerId);
 }
 
-function isShown(mask: Mask, topic: string, { key, value }: CoordinatorRecord): boolean {
-  if (topic === SCHEDULES_TOPIC) return mask.showsSchedules(idInKey(key)?.topicId ?? '');
+function isShown(mask: RedactionMask, topic: string, { key, value }: CoordinatorRecord): boolean {
+  if (topic === SCHEDULES_TOPIC) return mask.showsSchedules(scheduleIdInKey(key)?.topicId ?? '');
   const type = recordType(key);
   if (topic === GROUPS_TOPIC && type === offsetCommitRecord.type) {
     const offset = decodeRecordKey(offsetCommitRecord, key);

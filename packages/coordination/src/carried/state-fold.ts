@@ -16,14 +16,14 @@ import {
 import { NEVER_MS, decodeOffset } from '../groups/offset-codec.ts';
 import { PendingOffsets } from '../groups/pending-offsets.ts';
 import { unpackRow } from '../mqtt/table.ts';
-import { idInKey } from '../schedules/stored-schedule.ts';
+import { scheduleIdInKey } from '../schedules/stored-schedule.ts';
 import type { CoordinatorRecord, ReplayedAt, Shard } from '../shard.ts';
 import type { SharePartitionId } from '../shares/share-calls.ts';
 import { ShareStates, WINDOW_TYPES, storedWindow, valueIn } from '../shares/share-states.ts';
 import { TransactionTable } from '../transactions/transaction-table.ts';
 import { RETAINED_TOPIC, SESSIONS_TOPIC } from './entries.ts';
 import type { Entry } from './entries.ts';
-import { replayDecision } from './masks.ts';
+import { replayTransactionDecision } from './masks.ts';
 import { SelectedRows } from './selected-rows.ts';
 
 const REMOVALS_MAX = 100_000;
@@ -38,7 +38,7 @@ interface SelectedTopic {
 export const offsetKey = (topicId: string, partition: number, group: string): string =>
   `${topicId} ${partition} ${group}`;
 
-export class StateFold {
+export class MirroredStateBuilder {
   /** For each group offset that the source cluster has deleted, the time from its last commit to its deletion. */
   readonly idleMs: Map<string, number> = new Map();
   readonly #selectsGroup: (group: string) => boolean;
@@ -76,7 +76,7 @@ export class StateFold {
       return {
         replay: (record) => {
           this.#transactions.replay(record);
-          replayDecision(this.#decided, record);
+          replayTransactionDecision(this.#decided, record);
         },
       };
     if (topic === SHARE_STATE_TOPIC) return { replay: (record) => this.#replayShare(record) };
@@ -209,7 +209,7 @@ export class StateFold {
   }
 
   #replaySchedule({ key, value }: CoordinatorRecord): void {
-    const id = idInKey(key);
+    const id = scheduleIdInKey(key);
     if (id === undefined) return;
     // The cast is safe, because the entry has the same fields as the stored row.
     const entry = value && ({ ...unpackRow(value), type: 'schedule' } as Entry);

@@ -8,7 +8,7 @@ import type { CoordinatorRecord, Now } from '../shard.ts';
 import { recordOf } from '../record-of.ts';
 import type { GroupChange } from './group-change.ts';
 import { hasPartition } from './partitions.ts';
-import type { Moves } from './partitions.ts';
+import type { NewOwners } from './partitions.ts';
 import { storageNameOf } from './topic-catalog.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
@@ -24,9 +24,9 @@ export interface AddedPartitionsDeps {
 export type PartitionCounts = ReadonlyMap<string, number>;
 
 /** Returns records that commit offset 0 for partitions that were added to a topic that the group already reads. */
-export function startsOfAdded(
+export function commitsForAddedPartitions(
   { before, now }: GroupChange,
-  moved: Moves,
+  moved: NewOwners,
   { topics, hasOffset }: AddedPartitionsDeps,
 ): CoordinatorRecord[] {
   const { id: group, history, targets } = before;
@@ -53,7 +53,7 @@ export function startsOfAdded(
 }
 
 /** Returns records that commit offset 0 for partitions added since a classic group's last assignment. */
-export function startsOfGrown(
+export function commitsForGrownTopics(
   group: string,
   before: PartitionCounts,
   now: Now,

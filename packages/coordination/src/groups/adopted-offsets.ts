@@ -1,8 +1,14 @@
 /** Adjusts group offsets when a mirrored topic fails over to an earlier point in time, or is mirrored again. */
 import { partitionName } from '@relevo/base/ids';
 import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
-import { BEYOND_CUT, CUT_PRODUCERS, cutsLogs, ofType, targetOf } from '../carried/entries.ts';
-import type { AdoptedTopic, Adoption, Entry } from '../carried/entries.ts';
+import {
+  BEYOND_TRUNCATION,
+  TRUNCATED_PRODUCERS,
+  truncatesLogs,
+  ofType,
+  localMirrorOf,
+} from '../carried/entries.ts';
+import type { ImportedTopic, StateImport, Entry } from '../carried/entries.ts';
 import { recordOf } from '../record-of.ts';
 import type { Steps } from '../shard.ts';
 import type { CommittedOffsets } from './committed-offsets.ts';
@@ -13,7 +19,7 @@ import type { PendingOffset, PendingOffsets } from './pending-offsets.ts';
 
 interface Place {
   readonly group: string;
-  readonly topic: AdoptedTopic;
+  readonly topic: ImportedTopic;
   readonly partition: number;
   readonly carried?: Entry<'offset'>;
 }
@@ -26,8 +32,8 @@ const MAY_HAVE_EXPIRED =
  * Adjusts groups' committed offsets after a mirrored topic was truncated. During normal mirroring,
  * it changes nothing, and only warns of groups whose offsets have vanished from the source cluster.
  */
-export function* adoptOffsets(
-  adoption: Adoption,
+export function* importOffsets(
+  adoption: StateImport,
   committed: CommittedOffsets,
   pending: PendingOffsets,
 ): Steps {
@@ -36,7 +42,7 @@ export function* adoptOffsets(
   const places = [...placesOf(adoption, committed, pending)];
   if (adoption.sparesTransactions) {
     const cut = places.flatMap((place) => cancelledAt(adoption, place, committed, pending));
-    for (const { producerId } of cut) note(CUT_PRODUCERS, String(producerId));
+    for (const { producerId } of cut) note(TRUNCATED_PRODUCERS, String(producerId));
     if (cut.length > 0) return;
   }
   for (const place of places) {
@@ -46,7 +52,7 @@ export function* adoptOffsets(
     const found = stored?.isOf(topic.topicId) === true ? stored.get(partition) : undefined;
     const isPermanent = found?.expiresMs === NEVER_MS;
     const known = stored && found && { ...found, isPermanent, origin: stored.originOf(partition) };
-    if (!cutsLogs(adoption)) {
+    if (!truncatesLogs(adoption)) {
       if (known?.origin === 'mirror' && !carried && selectsGroup(group))
         note(MAY_HAVE_EXPIRED, group);
       continue;
@@ -60,7 +66,7 @@ export function* adoptOffsets(
     }
     const offset = Math.min(wanted.offset, end);
     if (wanted.offset > end)
-      note(carried && wanted.origin === 'mirror' ? BEYOND_COPY : BEYOND_CUT, group);
+      note(carried && wanted.origin === 'mirror' ? BEYOND_COPY : BEYOND_TRUNCATION, group);
     if (offset >= 0 && offset < end && (carried || wanted.origin === 'mirror'))
       note(
         `group "${group}" goes on at these offsets, and repeats any work that it has done beyond them at the source`,
@@ -77,7 +83,7 @@ export function* adoptOffsets(
  * take over the source cluster's offset. Otherwise it is none.
  */
 function cancelledAt(
-  { phase, selectsGroup }: Adoption,
+  { phase, selectsGroup }: StateImport,
   { group, topic, partition, carried }: Place,
   committed: CommittedOffsets,
   pending: PendingOffsets,
@@ -90,7 +96,7 @@ function cancelledAt(
 }
 
 function positionOf(
-  { phase, selectsGroup }: Adoption,
+  { phase, selectsGroup }: StateImport,
   { group, topic, partition, carried }: Place,
   known: Position | undefined,
 ): Position | undefined {
@@ -111,13 +117,13 @@ function positionOf(
 
 /** Returns each (group, mirrored partition) pair that has an offset in this cluster or in the source cluster. */
 function placesOf(
-  adoption: Adoption,
+  adoption: StateImport,
   committed: CommittedOffsets,
   pending: PendingOffsets,
 ): Iterable<Place> {
   const topics = new Map([...adoption.topics.values()].map((one) => [one.storageName, one]));
   const places = new Map<string, Place>();
-  const add = (topic: AdoptedTopic | undefined, at: Omit<Place, 'topic'>): void => {
+  const add = (topic: ImportedTopic | undefined, at: Omit<Place, 'topic'>): void => {
     if (topic !== undefined && at.partition < topic.partitionCount)
       places.set(`${topic.name} ${at.partition} ${at.group}`, { ...at, topic });
   };
@@ -126,6 +132,6 @@ function placesOf(
     for (const [name, offsets] of committed.topics(group))
       for (const partition of offsets.partitions()) add(topics.get(name), { group, partition });
   for (const carried of ofType(adoption.entries, 'offset'))
-    add(targetOf(adoption, carried.topicId), { ...carried, carried });
+    add(localMirrorOf(adoption, carried.topicId), { ...carried, carried });
   return places.values();
 }

@@ -5,7 +5,7 @@ export interface Caller {
 }
 
 /** The group membership that a request claims. The member id is empty if the caller is not a member. */
-export interface MemberClaim {
+export interface ClaimedMembership {
   readonly group: string;
   readonly memberId: string;
   /** Member epoch, or generation of a classic group; -1 if not a member. */

@@ -2,7 +2,7 @@ import type { JoinGroup, JoinGroupAnswer, SyncGroupAnswer } from './classic-call
 import type { ClassicGroup, ClassicMember } from './classic-group.ts';
 
 /** Copies a JoinGroup request's protocol metadata, so that storing it does not keep the whole request in memory. */
-export const copied = ({ protocols }: JoinGroup): JoinGroup['protocols'] =>
+export const copyProtocols = ({ protocols }: JoinGroup): JoinGroup['protocols'] =>
   protocols.map(({ name, metadata }) => ({ name, metadata: metadata.slice() }));
 
 export const joinAnswer = (group: ClassicGroup, memberId: string): JoinGroupAnswer => ({
@@ -29,7 +29,7 @@ export const syncAnswer = (
 ): SyncGroupAnswer => ({ protocolType, protocol, assignment });
 
 /** Returns the name of a member for messages: its instance id if it is static, else its member id. */
-export const nameOf = (member: {
+export const memberLabelOf = (member: {
   readonly instanceId: string | undefined;
   readonly id?: string;
   readonly memberId?: string;

@@ -4,7 +4,7 @@
  * computes it for all.
  */
 import type { ErrorCode } from '@relevo/base/errors';
-import type { Caller, MemberClaim } from './callers.ts';
+import type { Caller, ClaimedMembership } from './callers.ts';
 
 /** An assignment strategy that a member offers in JoinGroup, such as `range`, with its encoded subscription. */
 export interface ClassicProtocol {
@@ -54,7 +54,7 @@ export interface JoinedMember {
 }
 
 /** A SyncGroup request. It is answered when the group leader has sent the assignment. */
-export interface SyncGroup extends ClassicClaim {
+export interface SyncGroup extends ClassicSender {
   /** SyncGroup requests before version 5 have neither the protocol type nor the protocol. */
   readonly protocolType: string | undefined;
   readonly protocol: string | undefined;
@@ -74,7 +74,7 @@ export interface SyncGroupAnswer {
 }
 
 /** Identifies the sender of a request to a classic group. `memberEpoch` holds the generation id. */
-export type ClassicClaim = MemberClaim;
+export type ClassicSender = ClaimedMembership;
 
 export interface LeaveGroup {
   readonly group: string;
@@ -98,6 +98,6 @@ export interface LeftMember {
 export interface ClassicCalls {
   readonly joinGroup: [JoinGroup, JoinGroupAnswer];
   readonly syncGroup: [SyncGroup, SyncGroupAnswer];
-  readonly classicHeartbeat: [ClassicClaim, undefined];
+  readonly classicHeartbeat: [ClassicSender, undefined];
   readonly leaveGroup: [LeaveGroup, readonly LeftMember[]];
 }

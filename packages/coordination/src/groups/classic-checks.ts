@@ -1,6 +1,6 @@
 /** Validates the requests of classic group members. The rules and error codes are Kafka's. */
 import { ApiError } from '@relevo/base/errors';
-import type { ClassicClaim, JoinGroup } from './classic-calls.ts';
+import type { ClassicSender, JoinGroup } from './classic-calls.ts';
 import type { ClassicGroup, ClassicMember } from './classic-group.ts';
 import { GROUP_BYTES_MAX } from './classic-records.ts';
 import type { GroupSettings } from './group-settings.ts';
@@ -83,7 +83,7 @@ export const tooLarge = (groupId: string, bytes: number): ApiError =>
     `the members of group "${groupId}" and their assignments take ${bytes} bytes; up to ${GROUP_BYTES_MAX} can be stored: use fewer members or topics`,
   );
 
-export const illegalGeneration = (group: ClassicGroup, claim: ClassicClaim): ApiError =>
+export const illegalGeneration = (group: ClassicGroup, claim: ClassicSender): ApiError =>
   new ApiError(
     'ILLEGAL_GENERATION',
     `group "${group.id}" is in generation ${group.generation}, not ${claim.memberEpoch}; join again`,

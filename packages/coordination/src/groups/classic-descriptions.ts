@@ -92,7 +92,10 @@ function describeMember(
 }
 
 /** The member that has each partition, by the partition's name. */
-export function ownersIn(group: ClassicGroup, topics: TopicCatalog): ReadonlyMap<string, string> {
+export function partitionOwnersIn(
+  group: ClassicGroup,
+  topics: TopicCatalog,
+): ReadonlyMap<string, string> {
   const owners = new Map<string, string>();
   for (const member of group.members.values()) {
     for (const { topic, partitions } of assignedTo(group, member, topics)) {
@@ -107,7 +110,7 @@ export function ownersIn(group: ClassicGroup, topics: TopicCatalog): ReadonlyMap
  * partition number that a member is assigned or owned before. The latter matter because a
  * cooperative rebalance leaves revoked partitions unassigned for one generation.
  */
-export function countAssigned(group: ClassicGroup, topics: TopicCatalog): PartitionCounts {
+export function inferPartitionCounts(group: ClassicGroup, topics: TopicCatalog): PartitionCounts {
   const counts = new Map<string, number>();
   for (const member of group.members.values()) {
     const before = ownedBefore(group, member, topics);

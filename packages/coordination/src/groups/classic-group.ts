@@ -14,7 +14,7 @@
  */
 import { assert } from '@relevo/base/assert';
 import { bytesEqual } from '@relevo/base/bytes';
-import { readTopics } from '@relevo/kafka-protocol/consumer-protocol';
+import { decodeSubscribedTopics } from '@relevo/kafka-protocol/consumer-protocol';
 import { MalformedMessage } from '@relevo/kafka-protocol/versioned';
 import type { CallId } from '../shard.ts';
 import type { PartitionCounts } from './added-partitions.ts';
@@ -266,13 +266,13 @@ export const sameProtocols = (
   });
 
 /** Returns the member's subscribed topics, sorted and comma-separated. Empty if they cannot be decoded. */
-export const topicsOf = (group: ClassicGroup, member: ClassicMember): string =>
+export const subscribedTopicsText = (group: ClassicGroup, member: ClassicMember): string =>
   (topicsOfSubscription(group.metadataOf(member)) ?? []).toSorted().join();
 
 /** Decodes the topic names in a consumer's JoinGroup metadata. Returns undefined if it is malformed. */
 export function topicsOfSubscription(metadata: Uint8Array): readonly string[] | undefined {
   try {
-    return readTopics(metadata);
+    return decodeSubscribedTopics(metadata);
   } catch (error) {
     if (error instanceof MalformedMessage) return undefined;
     throw error;

@@ -8,18 +8,23 @@
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { CallId, CoordinatorRecord, Now } from '../shard.ts';
-import { countPartitionsOf, startsOfGrown } from './added-partitions.ts';
+import { countPartitionsOf, commitsForGrownTopics } from './added-partitions.ts';
 import type { AddedPartitionsDeps } from './added-partitions.ts';
-import { copied, joinAnswer, nameOf, syncAnswer } from './classic-answers.ts';
+import { copyProtocols, joinAnswer, memberLabelOf, syncAnswer } from './classic-answers.ts';
 import type {
-  ClassicClaim,
+  ClassicSender,
   JoinGroup,
   LeaveGroup,
   LeavingMember,
   SyncGroup,
 } from './classic-calls.ts';
 import type { ClassicMember } from './classic-group.ts';
-import { ClassicGroup, NO_ASSIGNMENT, sameProtocols, topicsOf } from './classic-group.ts';
+import {
+  ClassicGroup,
+  NO_ASSIGNMENT,
+  sameProtocols,
+  subscribedTopicsText,
+} from './classic-group.ts';
 import {
   hasRoom,
   illegalGeneration,
@@ -29,7 +34,7 @@ import {
   tooLarge,
   unknownClassicMember,
 } from './classic-checks.ts';
-import { countAssigned, ownersIn } from './classic-descriptions.ts';
+import { inferPartitionCounts, partitionOwnersIn } from './classic-descriptions.ts';
 import {
   GROUP_BYTES_MAX,
   bytesOf,
@@ -40,12 +45,12 @@ import {
 import type { GroupWait } from './classic-timers.ts';
 import { ClassicTimers } from './classic-timers.ts';
 import { GroupSizes, classicGroupSize } from './group-sizes.ts';
-import type { GroupTurn } from './group-turn.ts';
+import type { GroupDecisionBuilder } from './group-turn.ts';
 import type { GroupSettings } from './group-settings.ts';
 import type { RemoveMember } from './group-calls.ts';
 import { checkGroupId, unknownMember } from './heartbeat-checks.ts';
 import { MemberSessions } from './member-sessions.ts';
-import { ALL_CLASSIC, KEPT_ACROSS_PROTOCOLS } from './reasons.ts';
+import { ALL_CLASSIC_REASON, KEPT_ACROSS_PROTOCOLS_REASON } from './reasons.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 /**
@@ -86,7 +91,7 @@ export class ClassicGroups {
   // join
 
   /** Handles JoinGroup. For a former KIP-848 group, pass its last group epoch as the initial `generation`. */
-  join(request: JoinGroup, call: CallId, turn: GroupTurn, generation = 0): void {
+  join(request: JoinGroup, call: CallId, turn: GroupDecisionBuilder, generation = 0): void {
     const known = this.groups.get(request.group);
     if (known === undefined && request.memberId !== '') {
       throw unknownClassicMember(request.group, request.memberId);
@@ -114,7 +119,12 @@ export class ClassicGroups {
     else this.#joinWithId(group, request, call, turn);
   }
 
-  #joinWithoutId(group: ClassicGroup, request: JoinGroup, call: CallId, turn: GroupTurn): void {
+  #joinWithoutId(
+    group: ClassicGroup,
+    request: JoinGroup,
+    call: CallId,
+    turn: GroupDecisionBuilder,
+  ): void {
     const { instanceId, caller, sessionTimeoutMs, acceptsMemberId } = request;
     const memberId = `${instanceId ?? caller.clientId}-${this.#newId()}`;
     const before = instanceId === undefined ? undefined : group.withInstance(instanceId);
@@ -122,14 +132,19 @@ export class ClassicGroups {
       this.#replace(group, before, memberId, request, call, turn);
     } else if (instanceId === undefined && acceptsMemberId) {
       group.pendingIds.add(memberId);
-      this.sessions.heard(group.id, memberId, turn.now.monotonicMs, sessionTimeoutMs);
+      this.sessions.extend(group.id, memberId, turn.now.monotonicMs, sessionTimeoutMs);
       turn.answer(call, { ...joinAnswer(group, memberId), mustJoinAgain: true });
     } else {
       this.#add(group, memberId, request, call, turn);
     }
   }
 
-  #joinWithId(group: ClassicGroup, request: JoinGroup, call: CallId, turn: GroupTurn): void {
+  #joinWithId(
+    group: ClassicGroup,
+    request: JoinGroup,
+    call: CallId,
+    turn: GroupDecisionBuilder,
+  ): void {
     const { memberId, instanceId, protocols } = request;
     if (group.pendingIds.has(memberId) && instanceId === undefined) {
       this.#add(group, memberId, request, call, turn);
@@ -138,7 +153,7 @@ export class ClassicGroups {
     const member = memberOf(group, memberId, instanceId);
     const isSame = sameProtocols(member.protocols, protocols);
     const isLeader = group.leaderId === memberId;
-    const name = nameOf(member);
+    const name = memberLabelOf(member);
     // An unchanged JoinGroup is probably a retry, so repeat the response without a rebalance. The
     // exception is the leader of a stable group, which rejoins to trigger a rebalance.
     if (
@@ -148,12 +163,12 @@ export class ClassicGroups {
       turn.answer(call, joinAnswer(group, memberId));
       return;
     }
-    const topics = topicsOf(group, member);
+    const topics = subscribedTopicsText(group, member);
     this.#update(group, member, request, call, turn);
     if (group.state === 'PreparingRebalance') this.#completeIfAllJoined(group, turn);
     else if (isSame) {
       this.#rebalance(group, `member ${name}, the leader, asked for a new assignment`, turn);
-    } else if (topics !== '' && topics === topicsOf(group, member)) {
+    } else if (topics !== '' && topics === subscribedTopicsText(group, member)) {
       this.#rebalance(group, `member ${name} has given up partitions for others`, turn);
     } else this.#rebalance(group, `member ${name} changed its subscription`, turn);
   }
@@ -163,7 +178,7 @@ export class ClassicGroups {
     memberId: string,
     request: JoinGroup,
     call: CallId,
-    turn: GroupTurn,
+    turn: GroupDecisionBuilder,
   ): void {
     const { instanceId, caller, sessionTimeoutMs, protocolType } = request;
     group.add(
@@ -173,7 +188,7 @@ export class ClassicGroups {
         caller,
         sessionTimeoutMs,
         rebalanceTimeoutMs: request.rebalanceTimeoutMs ?? sessionTimeoutMs,
-        protocols: copied(request),
+        protocols: copyProtocols(request),
         assignment: NO_ASSIGNMENT,
         joinCall: call,
         readyMs: turn.now.monotonicMs,
@@ -184,7 +199,7 @@ export class ClassicGroups {
       protocolType,
     );
     if (group.isFirstRebalance) this.#withNewMember.add(group.id);
-    this.sessions.heard(group.id, memberId, turn.now.monotonicMs, NEW_MEMBER_TIMEOUT_MS);
+    this.sessions.extend(group.id, memberId, turn.now.monotonicMs, NEW_MEMBER_TIMEOUT_MS);
     this.#rebalance(group, `member ${instanceId ?? memberId} joined`, turn);
   }
 
@@ -193,10 +208,10 @@ export class ClassicGroups {
     member: ClassicMember,
     request: JoinGroup,
     call: CallId,
-    turn: GroupTurn,
+    turn: GroupDecisionBuilder,
   ): void {
     if (member.joinCall !== undefined) turn.refuse(member.joinCall, rebalancing(group));
-    group.setProtocols(member, copied(request));
+    group.setProtocols(member, copyProtocols(request));
     member.sessionTimeoutMs = request.sessionTimeoutMs;
     member.rebalanceTimeoutMs = request.rebalanceTimeoutMs ?? request.sessionTimeoutMs;
     group.setJoinCall(member, call);
@@ -210,7 +225,7 @@ export class ClassicGroups {
     memberId: string,
     request: JoinGroup,
     call: CallId,
-    turn: GroupTurn,
+    turn: GroupDecisionBuilder,
   ): void {
     const leaderId = group.leaderId;
     const fenced = new ApiError(
@@ -221,7 +236,7 @@ export class ClassicGroups {
     this.sessions.removed(group.id, before.id);
     const member = { ...before, id: memberId, isNew: false, joinedMs: turn.now.wallMs };
     group.replace(before.id, member);
-    this.sessions.heard(group.id, memberId, turn.now.monotonicMs, request.sessionTimeoutMs);
+    this.sessions.extend(group.id, memberId, turn.now.monotonicMs, request.sessionTimeoutMs);
     this.#update(group, member, request, call, turn);
     const isSettled = group.state === 'Stable' && group.selectProtocol() === group.protocol;
     if (isSettled && this.#store(group, turn) <= GROUP_BYTES_MAX) {
@@ -238,14 +253,14 @@ export class ClassicGroups {
       );
       return;
     }
-    this.#rebalance(group, `member ${nameOf(member)} restarted`, turn);
+    this.#rebalance(group, `member ${memberLabelOf(member)} restarted`, turn);
   }
 
   // ---------------------------------------------------------------------------------------
   // rebalance
 
   /** Starts a rebalance. If the group is already in the join phase, completes that phase if all have rejoined. */
-  #rebalance(group: ClassicGroup, reason: string, turn: GroupTurn): void {
+  #rebalance(group: ClassicGroup, reason: string, turn: GroupDecisionBuilder): void {
     group.history.started(reason, turn.now.wallMs);
     if (group.state === 'PreparingRebalance') {
       this.#completeIfAllJoined(group, turn);
@@ -270,13 +285,13 @@ export class ClassicGroups {
     }
   }
 
-  #completeIfAllJoined(group: ClassicGroup, turn: GroupTurn): void {
+  #completeIfAllJoined(group: ClassicGroup, turn: GroupDecisionBuilder): void {
     const isWaiting = group.state === 'PreparingRebalance' && !group.isFirstRebalance;
     if (isWaiting && group.haveAllJoined) this.#completeJoin(group, turn);
   }
 
   /** Ends the join phase. Members that have not rejoined are removed, unless they are static. */
-  #completeJoin(group: ClassicGroup, turn: GroupTurn): void {
+  #completeJoin(group: ClassicGroup, turn: GroupDecisionBuilder): void {
     for (const { id, instanceId, joinCall } of [...group.members.values()]) {
       if (joinCall === undefined && instanceId === undefined) this.#remove(group, id, turn);
     }
@@ -300,7 +315,7 @@ export class ClassicGroups {
       group.setJoinCall(member, undefined);
       member.isNew = false;
       group.toSync.add(id);
-      this.sessions.heard(group.id, id, turn.now.monotonicMs, sessionTimeoutMs);
+      this.sessions.extend(group.id, id, turn.now.monotonicMs, sessionTimeoutMs);
     }
     this.#wait(group, 'syncs', turn.now, group.rebalanceTimeoutMs);
   }
@@ -308,7 +323,7 @@ export class ClassicGroups {
   // --------------------------------------------------------------------------------------------
   // sync
 
-  sync(request: SyncGroup, call: CallId, turn: GroupTurn): void {
+  sync(request: SyncGroup, call: CallId, turn: GroupDecisionBuilder): void {
     const group = this.#groupOf(request);
     const member = memberOf(group, request.memberId, request.instanceId);
     if (request.memberEpoch !== group.generation) throw illegalGeneration(group, request);
@@ -331,7 +346,7 @@ export class ClassicGroups {
     if (member.id === group.leaderId) this.#assign(group, request, turn);
   }
 
-  #assign(group: ClassicGroup, { assignments }: SyncGroup, turn: GroupTurn): void {
+  #assign(group: ClassicGroup, { assignments }: SyncGroup, turn: GroupDecisionBuilder): void {
     const byMember = new Map(assignments.map(({ memberId, assignment }) => [memberId, assignment]));
     for (const member of group.members.values()) {
       member.assignment = byMember.get(member.id)?.slice() ?? NO_ASSIGNMENT;
@@ -341,14 +356,20 @@ export class ClassicGroups {
     const error = bytes > GROUP_BYTES_MAX ? tooLarge(group.id, bytes) : undefined;
     for (const member of group.members.values()) this.#answerSync(group, member, error, turn);
     if (error === undefined) {
-      turn.records.push(...startsOfGrown(group.id, group.partitionCounts, turn.now, this.#deps));
+      turn.records.push(
+        ...commitsForGrownTopics(group.id, group.partitionCounts, turn.now, this.#deps),
+      );
       group.partitionCounts = countPartitionsOf(group.subscribedTopics ?? [], this.#topics);
-      group.history.completed(group.generation, ownersIn(group, this.#topics), turn.now.wallMs);
+      group.history.completed(
+        group.generation,
+        partitionOwnersIn(group, this.#topics),
+        turn.now.wallMs,
+      );
     } else this.#rebalance(group, 'the assignment was too large to be stored', turn);
   }
 
   /** Writes the record of the group, unless it is too large. Returns its size. */
-  #store(group: ClassicGroup, { records }: GroupTurn): number {
+  #store(group: ClassicGroup, { records }: GroupDecisionBuilder): number {
     const record = classicGroupRecord(group);
     const bytes = bytesOf([record]);
     if (bytes <= GROUP_BYTES_MAX) records.push(record);
@@ -358,26 +379,26 @@ export class ClassicGroups {
   // ---------------------------------------------------------------------------------------
   // heartbeat
 
-  heartbeat(request: ClassicClaim, call: CallId, turn: GroupTurn): void {
+  heartbeat(request: ClassicSender, call: CallId, turn: GroupDecisionBuilder): void {
     const group = this.#groupOf(request);
     const member = memberOf(group, request.memberId, request.instanceId);
     if (request.memberEpoch !== group.generation) throw illegalGeneration(group, request);
-    this.sessions.heard(group.id, member.id, turn.now.monotonicMs, member.sessionTimeoutMs);
+    this.sessions.extend(group.id, member.id, turn.now.monotonicMs, member.sessionTimeoutMs);
     if (group.state === 'PreparingRebalance') throw rebalancing(group);
     turn.answer(call, undefined);
   }
 
   /** Treats a member's offset commit as a heartbeat, which renews its session. */
-  committed({ group: groupId, memberId }: ClassicClaim, now: Now): void {
+  onOffsetCommit({ group: groupId, memberId }: ClassicSender, now: Now): void {
     const member = this.groups.get(groupId)?.members.get(memberId);
     if (member === undefined) return;
-    this.sessions.heard(groupId, memberId, now.monotonicMs, member.sessionTimeoutMs);
+    this.sessions.extend(groupId, memberId, now.monotonicMs, member.sessionTimeoutMs);
   }
 
   // -------------------------------------------------------------------------------------------
   // leave
 
-  leave({ group: groupId, members }: LeaveGroup, call: CallId, turn: GroupTurn): void {
+  leave({ group: groupId, members }: LeaveGroup, call: CallId, turn: GroupDecisionBuilder): void {
     checkGroupId(groupId);
     const group = this.groups.get(groupId);
     const before = group?.members.size ?? 0;
@@ -388,12 +409,12 @@ export class ClassicGroups {
     }));
     turn.answer(call, left);
     if (group === undefined) return;
-    const gone = left.flatMap(({ code, ...who }) => (code === 'NONE' ? [nameOf(who)] : []));
+    const gone = left.flatMap(({ code, ...who }) => (code === 'NONE' ? [memberLabelOf(who)] : []));
     const reason = `member ${gone.slice(0, NAMES_MAX).join(', ')} left`;
     this.#afterRemoval(group, before, reason, turn);
   }
 
-  #leaveOne(group: ClassicGroup, leaving: LeavingMember, turn: GroupTurn): ErrorCode {
+  #leaveOne(group: ClassicGroup, leaving: LeavingMember, turn: GroupDecisionBuilder): ErrorCode {
     const { memberId, instanceId } = leaving;
     if (memberId === '') {
       const member = instanceId === undefined ? undefined : group.withInstance(instanceId);
@@ -413,7 +434,12 @@ export class ClassicGroups {
     return 'NONE';
   }
 
-  removeMember(group: ClassicGroup, request: RemoveMember, call: CallId, turn: GroupTurn): void {
+  removeMember(
+    group: ClassicGroup,
+    request: RemoveMember,
+    call: CallId,
+    turn: GroupDecisionBuilder,
+  ): void {
     const { memberId, instanceId } = request;
     const member =
       instanceId === undefined ? group.members.get(memberId ?? '') : group.withInstance(instanceId);
@@ -422,18 +448,23 @@ export class ClassicGroups {
     }
     this.#remove(group, member.id, turn);
     turn.answer(call, undefined);
-    const reason = `member ${nameOf(member)} was removed by an administrator`;
+    const reason = `member ${memberLabelOf(member)} was removed by an administrator`;
     this.#rebalance(group, reason, turn);
   }
 
   /** Rebalances if the member count has dropped below `before`. Otherwise checks if all members have now joined. */
-  #afterRemoval(group: ClassicGroup, before: number, reason: string, turn: GroupTurn): void {
+  #afterRemoval(
+    group: ClassicGroup,
+    before: number,
+    reason: string,
+    turn: GroupDecisionBuilder,
+  ): void {
     if (group.members.size < before) this.#rebalance(group, reason, turn);
     else this.#completeIfAllJoined(group, turn);
   }
 
   /** Removes a member and fails its pending calls, so that it rejoins if it is alive. */
-  #remove(group: ClassicGroup, memberId: string, turn: GroupTurn): void {
+  #remove(group: ClassicGroup, memberId: string, turn: GroupDecisionBuilder): void {
     this.sizes.changed(group.id);
     const member = group.members.get(memberId);
     if (member !== undefined) {
@@ -443,7 +474,12 @@ export class ClassicGroups {
     this.sessions.removed(group.id, memberId);
   }
 
-  #answerBoth(group: ClassicGroup, member: ClassicMember, error: ApiError, turn: GroupTurn): void {
+  #answerBoth(
+    group: ClassicGroup,
+    member: ClassicMember,
+    error: ApiError,
+    turn: GroupDecisionBuilder,
+  ): void {
     if (member.joinCall !== undefined) turn.refuse(member.joinCall, error);
     group.setJoinCall(member, undefined);
     if (member.syncCall !== undefined) turn.refuse(member.syncCall, error);
@@ -455,18 +491,18 @@ export class ClassicGroups {
     group: ClassicGroup,
     member: ClassicMember,
     error: ApiError | undefined,
-    turn: GroupTurn,
+    turn: GroupDecisionBuilder,
   ): void {
     const { syncCall } = member;
     if (syncCall === undefined) return;
     member.syncCall = undefined;
     if (error === undefined) turn.answer(syncCall, syncAnswer(group, member));
     else turn.refuse(syncCall, error);
-    this.sessions.heard(group.id, member.id, turn.now.monotonicMs, member.sessionTimeoutMs);
+    this.sessions.extend(group.id, member.id, turn.now.monotonicMs, member.sessionTimeoutMs);
   }
 
   /** Returns the caller's group. Throws UNKNOWN_MEMBER_ID if the group does not exist. */
-  #groupOf({ group: groupId, memberId }: ClassicClaim): ClassicGroup {
+  #groupOf({ group: groupId, memberId }: ClassicSender): ClassicGroup {
     checkGroupId(groupId);
     const group = this.groups.get(groupId);
     if (group === undefined) throw unknownClassicMember(groupId, memberId);
@@ -484,7 +520,7 @@ export class ClassicGroups {
     return next === Infinity ? undefined : next;
   }
 
-  tick(turn: GroupTurn): void {
+  tick(turn: GroupDecisionBuilder): void {
     for (const { groupId, memberId, afterMs } of this.sessions.expired(turn.now.monotonicMs)) {
       const group = this.groups.get(groupId);
       if (group !== undefined) this.#expire(group, memberId, afterMs, turn);
@@ -493,11 +529,16 @@ export class ClassicGroups {
       const due = this.#timers.take(turn.now.monotonicMs);
       if (due === undefined) return;
       const group = this.groups.get(due.groupId);
-      if (group !== undefined) this.#timeOver(group, due.wait, turn);
+      if (group !== undefined) this.#onTimeout(group, due.wait, turn);
     }
   }
 
-  #expire(group: ClassicGroup, memberId: string, silentMs: number, turn: GroupTurn): void {
+  #expire(
+    group: ClassicGroup,
+    memberId: string,
+    silentMs: number,
+    turn: GroupDecisionBuilder,
+  ): void {
     const member = group.members.get(memberId);
     const isWaiting = member?.joinCall !== undefined || member?.syncCall !== undefined;
     // Do not expire a member that waits for a JoinGroup or SyncGroup response: it cannot send
@@ -505,11 +546,11 @@ export class ClassicGroups {
     if (member !== undefined && isWaiting && !member.isNew) return;
     const before = group.members.size;
     this.#remove(group, memberId, turn);
-    const name = member === undefined ? memberId : nameOf(member);
+    const name = member === undefined ? memberId : memberLabelOf(member);
     this.#afterRemoval(group, before, `member ${name} sent no heartbeat for ${silentMs} ms`, turn);
   }
 
-  #timeOver(group: ClassicGroup, wait: GroupWait, turn: GroupTurn): void {
+  #onTimeout(group: ClassicGroup, wait: GroupWait, turn: GroupDecisionBuilder): void {
     const { delayMs, remainingMs } = wait;
     switch (wait.for) {
       case 'newMembers':
@@ -541,7 +582,7 @@ export class ClassicGroups {
   // moves
 
   /** Deletes a classic group that is being upgraded to KIP-848. Pending requests fail, so their members rejoin. */
-  giveUp(group: ClassicGroup, turn: GroupTurn): void {
+  removeForUpgrade(group: ClassicGroup, turn: GroupDecisionBuilder): void {
     for (const member of group.members.values()) {
       this.#answerBoth(group, member, rebalancing(group), turn);
     }
@@ -549,15 +590,19 @@ export class ClassicGroups {
   }
 
   /** Takes over a group that was downgraded from the consumer protocol, and rebalances it. */
-  adopt(group: ClassicGroup, turn: GroupTurn): void {
+  addDowngraded(group: ClassicGroup, turn: GroupDecisionBuilder): void {
     this.sizes.changed(group.id);
     this.groups.set(group.id, group);
-    group.history.startWith(ownersIn(group, this.#topics), turn.now.wallMs, KEPT_ACROSS_PROTOCOLS);
+    group.history.startWith(
+      partitionOwnersIn(group, this.#topics),
+      turn.now.wallMs,
+      KEPT_ACROSS_PROTOCOLS_REASON,
+    );
     for (const { id, sessionTimeoutMs } of group.members.values()) {
-      this.sessions.heard(group.id, id, turn.now.monotonicMs, sessionTimeoutMs);
+      this.sessions.extend(group.id, id, turn.now.monotonicMs, sessionTimeoutMs);
     }
     turn.records.push(classicGroupRecord(group));
-    this.#rebalance(group, ALL_CLASSIC, turn);
+    this.#rebalance(group, ALL_CLASSIC_REASON, turn);
   }
 
   // -------------------------------------------------------------------------------------------
@@ -582,19 +627,19 @@ export class ClassicGroups {
     this.groups.delete(groupId);
   }
 
-  loaded(turn: GroupTurn): void {
+  loaded(turn: GroupDecisionBuilder): void {
     for (const group of this.groups.values()) {
-      group.partitionCounts = countAssigned(group, this.#topics);
-      group.history.startWith(ownersIn(group, this.#topics), group.stateSinceMs, '');
+      group.partitionCounts = inferPartitionCounts(group, this.#topics);
+      group.history.startWith(partitionOwnersIn(group, this.#topics), group.stateSinceMs, '');
       for (const { id, sessionTimeoutMs } of group.members.values()) {
-        this.sessions.heard(group.id, id, turn.now.monotonicMs, sessionTimeoutMs);
+        this.sessions.extend(group.id, id, turn.now.monotonicMs, sessionTimeoutMs);
       }
       // `group.max.size` was lowered. A rebalance drops the members that rejoin after the group is
       // full.
       if (group.members.size > this.#settings.classicMaxSize) {
         this.#rebalance(group, 'group.max.size allows fewer members now', turn);
       } else if (group.members.size > 0 && group.leaderId === undefined) {
-        this.#rebalance(group, ALL_CLASSIC, turn);
+        this.#rebalance(group, ALL_CLASSIC_REASON, turn);
       }
     }
   }

@@ -15,7 +15,7 @@ import type { ConsumerProtocolSubscription } from '@relevo/kafka-protocol/gen/co
 import { MalformedMessage } from '@relevo/kafka-protocol/versioned';
 import type { Now } from '../shard.ts';
 import type {
-  ClassicClaim,
+  ClassicSender,
   JoinGroup,
   JoinGroupAnswer,
   LeaveGroup,
@@ -120,7 +120,7 @@ export class ClassicMembers {
     };
   }
 
-  heartbeat(group: ConsumerGroup, claim: ClassicClaim, now: Now): void {
+  heartbeat(group: ConsumerGroup, claim: ClassicSender, now: Now): void {
     const member = memberIn(group, claim);
     const { id, assignment } = member;
     this.#heard(group, member, now);
@@ -138,14 +138,14 @@ export class ClassicMembers {
   }
 
   #heard(group: ConsumerGroup, { id, facts }: GroupMember, { monotonicMs }: Now): void {
-    this.#consumers.sessions.heard(group.id, id, monotonicMs, facts.classic?.sessionTimeoutMs);
+    this.#consumers.sessions.extend(group.id, id, monotonicMs, facts.classic?.sessionTimeoutMs);
   }
 
   /** Returns the error that tells a member to rejoin, and starts its rebalance timeout. */
   #mustJoin(group: ConsumerGroup, { id, facts }: GroupMember, { monotonicMs }: Now): ApiError {
     const { sessions } = this.#consumers;
     if (!sessions.isRevoking(group.id, id)) {
-      sessions.revoking(group.id, id, monotonicMs, facts.rebalanceTimeoutMs);
+      sessions.startRevocation(group.id, id, monotonicMs, facts.rebalanceTimeoutMs);
     }
     return new ApiError(
       'REBALANCE_IN_PROGRESS',
@@ -195,7 +195,7 @@ function knownMember(
   );
 }
 
-function memberIn(group: ConsumerGroup, claim: ClassicClaim): GroupMember {
+function memberIn(group: ConsumerGroup, claim: ClassicSender): GroupMember {
   const { memberId, instanceId, memberEpoch } = claim;
   const member = knownMember(group, memberId, instanceId);
   if (member?.facts.classic === undefined) throw unknownClassicMember(group.id, memberId);

@@ -32,7 +32,7 @@ export const classicOffsetRules = (group: ClassicGroup): OffsetRules => ({
     if (group.members.size === 0 || group.protocolType === CONSUMER_PROTOCOL) return;
     throw new ApiError('NON_EMPTY_GROUP', `group "${group.id}" has members; stop them first`);
   },
-  reads: (topic) => {
+  subscribesTo: (topic) => {
     if (group.members.size === 0) return false;
     if (group.protocolType !== CONSUMER_PROTOCOL || group.state !== 'Stable') return true;
     return group.subscribedTopics?.has(topic) ?? true;

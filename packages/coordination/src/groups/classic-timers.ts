@@ -40,7 +40,7 @@ export class ClassicTimers {
       for (const [groupId, wait] of this.#waits) this.start(groupId, wait, nowMs);
       return undefined;
     }
-    const groupId = this.#deadlines.take(nowMs);
+    const groupId = this.#deadlines.takeExpired(nowMs);
     const wait = this.#waits.get(groupId ?? '');
     if (groupId === undefined || wait === undefined) return undefined;
     this.#waits.delete(groupId);

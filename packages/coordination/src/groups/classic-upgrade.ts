@@ -11,7 +11,7 @@ import type { ConsumerProtocolSubscription } from '@relevo/kafka-protocol/gen/co
 import { MalformedMessage } from '@relevo/kafka-protocol/versioned';
 import type { ClassicGroup, ClassicMember } from './classic-group.ts';
 import { CONSUMER_PROTOCOL, ClassicGroup as Group } from './classic-group.ts';
-import type { ConsumerGroup, GroupMember, Upgrade } from './consumer-group.ts';
+import type { ConsumerGroup, GroupMember, GroupUpgrade } from './consumer-group.ts';
 import { NO_PARTITIONS, addPartition, eachPartition, inOrder } from './partitions.ts';
 import type { OwnedPartitions, Partitions } from './partitions.ts';
 import type { MemberAssignment } from './reconciliation.ts';
@@ -19,7 +19,7 @@ import { NEW_ASSIGNMENT } from './reconciliation.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
 
 /** Converts a classic group's members to the consumer protocol. Throws if their metadata cannot be decoded. */
-export function upgradeOf(group: ClassicGroup, topics: TopicCatalog): Upgrade {
+export function upgradeFromClassic(group: ClassicGroup, topics: TopicCatalog): GroupUpgrade {
   if (group.members.size > 0 && group.protocolType !== CONSUMER_PROTOCOL) {
     throw cannotUpgrade(group, `its members use the protocol type "${group.protocolType}"`);
   }
@@ -150,7 +150,7 @@ export function assignmentOf(
 }
 
 /** Converts a KIP-848 group to a classic one. Members keep their partitions. */
-export function downgraded(
+export function downgradeToClassic(
   group: ConsumerGroup,
   topics: TopicCatalog,
   nowMs: number,

@@ -115,7 +115,7 @@ export class TopicOffsets {
   }
 
   /** Drops all offsets because the topic was deleted and re-created. `topicId` is the new topic's id. */
-  startOver(topicId: string): void {
+  resetForNewTopic(topicId: string): void {
     for (const partition of this.partitions()) this.delete(partition);
     this.topicId = topicId;
   }

@@ -18,7 +18,7 @@ import {
 } from '@relevo/kafka-protocol/gen/record-kinds';
 import { recordOf } from '../record-of.ts';
 import type { CoordinatorRecord } from '../shard.ts';
-import type { ConsumerGroup, GroupMember, MemberFacts } from './consumer-group.ts';
+import type { ConsumerGroup, GroupMember, MemberMetadata } from './consumer-group.ts';
 import type { OwnedPartitions, Partitions } from './partitions.ts';
 import { inOrder, partitionsFrom } from './partitions.ts';
 import type { Rebalance } from './rebalance-history.ts';
@@ -40,10 +40,10 @@ export const epochRecord = (
     epoch && { epoch: epoch.epoch, metadataHash: epoch.topicsHash },
   );
 
-export const factsRecord = (
+export const memberMetadataRecord = (
   groupId: string,
   memberId: string,
-  facts: MemberFacts | undefined,
+  facts: MemberMetadata | undefined,
 ): CoordinatorRecord =>
   recordOf(
     consumerGroupMemberMetadataRecord,
@@ -212,7 +212,7 @@ export const CONSUMER_GROUP_REPLAYS: ReadonlyMap<number, Replay> = new Map([
     consumerGroupMemberMetadataRecord.type,
     replayOf(consumerGroupMemberMetadataRecord, (group, { memberId }, value) => {
       const classic = value?.classicMemberMetadata ?? undefined;
-      group.setFacts(
+      group.setMetadata(
         memberId,
         value && {
           instanceId: value.instanceId ?? undefined,

@@ -14,9 +14,9 @@ import { NEW_ASSIGNMENT } from './reconciliation.ts';
 import type { TopicVisibility } from './topic-visibility.ts';
 
 /** The epoch of a static member that has left and will be back. */
-export const AWAY_EPOCH = -2;
+export const STATIC_LEAVE_EPOCH = -2;
 
-export interface MemberFacts {
+export interface MemberMetadata {
   readonly instanceId: string | undefined;
   readonly rack: string | undefined;
   readonly caller: Caller;
@@ -25,17 +25,17 @@ export interface MemberFacts {
   readonly assignor: string | undefined;
   readonly rebalanceTimeoutMs: number;
   /** Set for members that use the classic protocol. */
-  readonly classic: ClassicFacts | undefined;
+  readonly classic: ClassicMemberMetadata | undefined;
 }
 
-export interface ClassicFacts {
+export interface ClassicMemberMetadata {
   readonly sessionTimeoutMs: number;
   readonly protocols: readonly { readonly name: string; readonly metadata: Uint8Array }[];
 }
 
 export interface GroupMember {
   readonly id: string;
-  readonly facts: MemberFacts;
+  readonly facts: MemberMetadata;
   readonly assignment: MemberAssignment;
   readonly joinedMs: number;
   /** The user whose ACLs limit what the member's topic pattern matches. Unset without a pattern. */
@@ -43,12 +43,12 @@ export interface GroupMember {
 }
 
 /** The initial epoch and members of a KIP-848 group that is upgraded from a classic group. */
-export interface Upgrade {
+export interface GroupUpgrade {
   readonly epoch: number;
   readonly members: readonly GroupMember[];
 }
 
-const NO_FACTS: MemberFacts = {
+const NO_FACTS: MemberMetadata = {
   instanceId: undefined,
   rack: undefined,
   caller: { clientId: '', host: '' },
@@ -134,7 +134,7 @@ export class ConsumerGroup {
   }
 
   /** Applies a member's metadata record. Undefined removes the member. */
-  setFacts(memberId: string, facts: MemberFacts | undefined): void {
+  setMetadata(memberId: string, facts: MemberMetadata | undefined): void {
     const member = this.members.get(memberId);
     const before = member?.facts.instanceId;
     if (before !== undefined && this.#instances.get(before) === memberId) {
@@ -213,6 +213,10 @@ export class ConsumerGroup {
 }
 
 /** True if the member has the partition, or has not yet given it up. */
-export const holds = ({ assignment }: GroupMember, topicId: string, partition: number): boolean =>
+export const holdsPartition = (
+  { assignment }: GroupMember,
+  topicId: string,
+  partition: number,
+): boolean =>
   hasPartition(assignment.assigned, topicId, partition) ||
   hasPartition(assignment.revoking, topicId, partition);

@@ -20,14 +20,19 @@ import { ApiError } from '@relevo/base/errors';
 import { actorKey } from '@relevo/base/rights';
 import type { CoordinatorRecord, Now } from '../shard.ts';
 import type { AddedPartitionsDeps } from './added-partitions.ts';
-import type { ClassicFacts, GroupMember, MemberFacts, Upgrade } from './consumer-group.ts';
-import { AWAY_EPOCH, ConsumerGroup, newMember } from './consumer-group.ts';
+import type {
+  ClassicMemberMetadata,
+  GroupMember,
+  MemberMetadata,
+  GroupUpgrade,
+} from './consumer-group.ts';
+import { STATIC_LEAVE_EPOCH, ConsumerGroup, newMember } from './consumer-group.ts';
 import { CONSUMER_GROUP_REPLAYS } from './consumer-group-records.ts';
 import type {
   ConsumerHeartbeat,
   ConsumerHeartbeatAnswer,
-  GroupNotice,
-  MemberClaim,
+  HeartbeatNowNotice,
+  ClaimedMembership,
   MemberInEpoch,
   RemoveMember,
 } from './group-calls.ts';
@@ -38,10 +43,10 @@ import { checkEpoch, checkHeartbeat, unknownGroup, unknownMember } from './heart
 import { MemberSessions } from './member-sessions.ts';
 import type { Partitions } from './partitions.ts';
 import { NO_PARTITIONS, listPartitions, partitionsFrom, samePartitions } from './partitions.ts';
-import { factsAfter } from './member-facts.ts';
-import { listReasons, nameOf, whyChanged, whyRemoved } from './reasons.ts';
-import { hashTopics, hiddenTopics, rebalance } from './rebalance.ts';
-import { RebalanceWatch } from './rebalance-watch.ts';
+import { metadataAfterHeartbeat } from './member-facts.ts';
+import { listReasons, memberLabelOf, whyChanged, whyRemoved } from './reasons.ts';
+import { hashTopics, unauthorizedTopics, rebalance } from './rebalance.ts';
+import { RebalanceTracker } from './rebalance-watch.ts';
 import { reconcile } from './reconciliation.ts';
 import type { CatalogTopic, TopicCatalog } from './topic-catalog.ts';
 import { PatternSearch, STEPS_PER_SLICE, TopicPatterns } from './topic-patterns.ts';
@@ -51,7 +56,7 @@ import type { MayDescribe } from './topic-visibility.ts';
 export interface Outcome<Response> {
   readonly response: Response;
   readonly records: readonly CoordinatorRecord[];
-  readonly notices: readonly GroupNotice[];
+  readonly notices: readonly HeartbeatNowNotice[];
 }
 
 /** The most groups that one tick checks for changed topics. */
@@ -62,11 +67,11 @@ const TICK_BYTES_MAX = 200_000;
 const RIGHTS_CHANGED = 'the rights on topics that match a pattern have changed';
 
 /** Extra inputs of a heartbeat, for groups that migrate between the classic and the consumer protocol. */
-export interface ProtocolMove {
+export interface ProtocolMigration {
   /** Set if the request comes from a member that uses the classic protocol. */
-  readonly classic?: ClassicFacts;
+  readonly classic?: ClassicMemberMetadata;
   /** Set if this heartbeat upgrades a classic group to KIP-848. It has the members to take over. */
-  readonly upgrade?: Upgrade | undefined;
+  readonly upgrade?: GroupUpgrade | undefined;
 }
 
 export class ConsumerGroups {
@@ -78,7 +83,7 @@ export class ConsumerGroups {
   readonly #settings: GroupSettings;
   readonly #topics: TopicCatalog;
   readonly #deps: AddedPartitionsDeps;
-  readonly #watches = new Map<string, RebalanceWatch>();
+  readonly #watches = new Map<string, RebalanceTracker>();
   readonly #patterns = new TopicPatterns();
   readonly #visibility: TopicVisibility;
   readonly #searches = new Set<PatternSearch>();
@@ -101,7 +106,7 @@ export class ConsumerGroups {
   heartbeat(
     request: ConsumerHeartbeat,
     now: Now,
-    { classic, upgrade }: ProtocolMove = {},
+    { classic, upgrade }: ProtocolMigration = {},
   ): Outcome<ConsumerHeartbeatAnswer> {
     const steady = this.#steadyHeartbeat(request, now);
     if (steady !== undefined) return steady;
@@ -120,14 +125,14 @@ export class ConsumerGroups {
     const owned = request.owned && partitionsFrom(request.owned);
     const before = this.#memberOf(change, request, owned, classic !== undefined);
 
-    const facts = factsAfter(before.facts, request, classic);
+    const facts = metadataAfterHeartbeat(before.facts, request, classic);
     const isNew = change.member(before.id) === undefined;
     const actor = actorIn(request, facts);
     change.put({ ...before, facts, actor, joinedMs: isNew ? now.wallMs : before.joinedMs });
     const readsOthers = this.#changeSubscription(change, before.facts, facts);
-    if (isNew) this.#rebalance(change, `member ${nameOf(before.id, facts)} joined`);
+    if (isNew) this.#rebalance(change, `member ${memberLabelOf(before.id, facts)} joined`);
     else if (readsOthers) {
-      this.#rebalance(change, `member ${nameOf(before.id, facts)} changed its subscription`);
+      this.#rebalance(change, `member ${memberLabelOf(before.id, facts)} changed its subscription`);
     } else if (actorKey(actor) !== actorKey(before.actor) && this.#hasOtherTopics(change)) {
       this.#rebalance(change, RIGHTS_CHANGED);
     }
@@ -168,12 +173,12 @@ export class ConsumerGroups {
     if (known?.facts.caller.clientId !== clientId || known.facts.caller.host !== host)
       return undefined;
     if (actorKey(actorIn(request, known.facts)) !== actorKey(known.actor)) return undefined;
-    const response = this.renew(request, now);
+    const response = this.renewSession(request, now);
     return response && { response, records: [], notices: [] };
   }
 
   /** Extends a member's session. Returns undefined instead if the member must send a full heartbeat. */
-  renew(request: MemberInEpoch, now: Now): ConsumerHeartbeatAnswer | undefined {
+  renewSession(request: MemberInEpoch, now: Now): ConsumerHeartbeatAnswer | undefined {
     const group = this.groups.get(request.group);
     const member = group?.members.get(request.memberId);
     if (group === undefined || member === undefined) return undefined;
@@ -181,13 +186,13 @@ export class ConsumerGroups {
     const isSettled = assignment.state === 'stable' && assignment.epoch === group.targetEpoch;
     if (!isSettled || assignment.epoch !== request.memberEpoch) return undefined;
     if (facts.classic !== undefined) return undefined;
-    this.sessions.heard(group.id, member.id, now.monotonicMs);
+    this.sessions.extend(group.id, member.id, now.monotonicMs);
     return this.#answer(member.id, assignment.epoch);
   }
 
   /** Handles a member that closed its connection. Returns whether it is still in the group. */
   disconnected(
-    { group, memberId }: Pick<MemberClaim, 'group' | 'memberId'>,
+    { group, memberId }: Pick<ClaimedMembership, 'group' | 'memberId'>,
     now: Now,
   ): Outcome<boolean> {
     this.sessions.disconnected(group, memberId, now.monotonicMs);
@@ -205,7 +210,7 @@ export class ConsumerGroups {
       throw unknownMember(request.group, instanceId ?? memberId ?? '(none given)');
     }
     const change = new GroupChange(group, now);
-    const reason = `member ${nameOf(member.id, member.facts)} was removed by an administrator`;
+    const reason = `member ${memberLabelOf(member.id, member.facts)} was removed by an administrator`;
     this.#remove(change, [member.id], reason);
     const outcome = this.#outcome(change, member.id, undefined);
     // Ask the removed member to send a heartbeat now, so that it learns of its removal at once.
@@ -234,10 +239,10 @@ export class ConsumerGroups {
       instanceId === undefined ? group.members.get(memberId) : group.withInstance(instanceId);
     if (member === undefined) throw unknownMember(group.id, memberId);
     if (member.id !== memberId) throw fencedInstance(member);
-    if (memberEpoch === AWAY_EPOCH) {
+    if (memberEpoch === STATIC_LEAVE_EPOCH) {
       if (member.facts.instanceId === undefined) throw notStatic(member);
-      this.#sendAway(change, member);
-    } else this.#remove(change, [memberId], `member ${nameOf(memberId, member.facts)} left`);
+      this.#markStaticLeave(change, member);
+    } else this.#remove(change, [memberId], `member ${memberLabelOf(memberId, member.facts)} left`);
     return this.#outcome(change, memberId, this.#answer(memberId, memberEpoch));
   }
 
@@ -266,7 +271,7 @@ export class ConsumerGroups {
     // A KIP-848 static member announces a restart by leaving with epoch -2, but a classic one
     // cannot. So with the classic protocol, a join replaces the holder of its instance id at once.
     const isReplaced = member.id !== memberId && (isClassic || member.facts.classic !== undefined);
-    if (isJoining && (isReplaced || member.assignment.epoch === AWAY_EPOCH)) {
+    if (isJoining && (isReplaced || member.assignment.epoch === STATIC_LEAVE_EPOCH)) {
       const back: GroupMember = {
         ...member,
         id: memberId,
@@ -302,11 +307,11 @@ export class ConsumerGroups {
     });
     const { id: groupId } = change.before;
     const nowMs = change.now.monotonicMs;
-    this.sessions.heard(groupId, memberId, nowMs, member.facts.classic?.sessionTimeoutMs);
+    this.sessions.extend(groupId, memberId, nowMs, member.facts.classic?.sessionTimeoutMs);
     if (assignment === member.assignment) return member;
     const timeoutMs =
       assignment.state === 'unrevoked' ? member.facts.rebalanceTimeoutMs : undefined;
-    this.sessions.revoking(groupId, memberId, nowMs, timeoutMs);
+    this.sessions.startRevocation(groupId, memberId, nowMs, timeoutMs);
     const after = { ...member, assignment };
     change.put(after);
     return after;
@@ -323,7 +328,7 @@ export class ConsumerGroups {
   }
 
   /** Marks a static member as temporarily gone. It keeps its partitions until its session times out. */
-  #sendAway(change: GroupChange, member: GroupMember): void {
+  #markStaticLeave(change: GroupChange, member: GroupMember): void {
     const assigned = new Map<string, ReadonlyMap<number, number>>();
     for (const [topicId, partitions] of member.assignment.assigned) {
       assigned.set(topicId, new Map([...partitions.keys()].map((partition) => [partition, 0])));
@@ -332,22 +337,22 @@ export class ConsumerGroups {
       ...member,
       assignment: {
         state: 'stable',
-        epoch: AWAY_EPOCH,
-        previousEpoch: AWAY_EPOCH,
+        epoch: STATIC_LEAVE_EPOCH,
+        previousEpoch: STATIC_LEAVE_EPOCH,
         assigned,
         revoking: NO_PARTITIONS,
       },
     });
     const { id: groupId } = change.before;
-    this.sessions.heard(groupId, member.id, change.now.monotonicMs);
-    this.sessions.revoking(groupId, member.id, change.now.monotonicMs, undefined);
+    this.sessions.extend(groupId, member.id, change.now.monotonicMs);
+    this.sessions.startRevocation(groupId, member.id, change.now.monotonicMs, undefined);
   }
 
   /** Updates the group's topic patterns for a member's new subscription. Returns whether the subscription changed. */
   #changeSubscription(
     change: GroupChange,
-    before: MemberFacts,
-    after: MemberFacts | undefined,
+    before: MemberMetadata,
+    after: MemberMetadata | undefined,
   ): boolean {
     if (before.subscription === after?.subscription) return false;
     const dropped = before.subscription.topicPattern;
@@ -365,7 +370,7 @@ export class ConsumerGroups {
 
   #rebalance(change: GroupChange, reason: string): void {
     let watch = this.#watches.get(change.before.id);
-    if (watch === undefined) this.#watches.set(change.before.id, (watch = new RebalanceWatch()));
+    if (watch === undefined) this.#watches.set(change.before.id, (watch = new RebalanceTracker()));
     rebalance(change, reason, this.#deps, watch);
   }
 
@@ -424,7 +429,7 @@ export class ConsumerGroups {
       }
     }
     return (
-      hashTopics(topics.values(), hiddenTopics(change, topics.values())) !==
+      hashTopics(topics.values(), unauthorizedTopics(change, topics.values())) !==
       change.before.topicsHash
     );
   }
@@ -443,7 +448,7 @@ export class ConsumerGroups {
   tick(now: Now): Outcome<undefined> {
     const steps = [this.#expire(now), this.#continueSearch(now), this.#checkTopics(now)];
     const records: CoordinatorRecord[] = [];
-    const notices: GroupNotice[] = [];
+    const notices: HeartbeatNowNotice[] = [];
     let bytes = 0;
     for (const outcomes of steps) {
       for (const outcome of outcomes) {
@@ -476,8 +481,12 @@ export class ConsumerGroups {
         const member = group.members.get(memberId);
         if (member === undefined) continue;
         const isStatic = member.facts.instanceId !== undefined;
-        if (isStatic && cause === 'disconnected' && member.assignment.epoch !== AWAY_EPOCH) {
-          this.#sendAway(change, member);
+        if (
+          isStatic &&
+          cause === 'disconnected' &&
+          member.assignment.epoch !== STATIC_LEAVE_EPOCH
+        ) {
+          this.#markStaticLeave(change, member);
           continue;
         }
         removed.push(memberId);
@@ -542,11 +551,11 @@ export class ConsumerGroups {
   loaded(now: Now): void {
     for (const group of this.groups.values()) {
       for (const { id, assignment, facts } of group.members.values()) {
-        this.sessions.heard(group.id, id, now.monotonicMs, facts.classic?.sessionTimeoutMs);
+        this.sessions.extend(group.id, id, now.monotonicMs, facts.classic?.sessionTimeoutMs);
         if (assignment.state !== 'unrevoked') continue;
-        this.sessions.revoking(group.id, id, now.monotonicMs, facts.rebalanceTimeoutMs);
+        this.sessions.startRevocation(group.id, id, now.monotonicMs, facts.rebalanceTimeoutMs);
       }
-      const watch = RebalanceWatch.resume(group);
+      const watch = RebalanceTracker.resume(group);
       if (!watch.isIdle) this.#watches.set(group.id, watch);
       if (group.members.size === 0) continue;
       if (areAllClassic(group.members.values())) this.onlyClassic.add(group.id);
@@ -563,7 +572,7 @@ export class ConsumerGroups {
     response: Response,
   ): Outcome<Response> {
     const { id: group } = change.before;
-    const notices: GroupNotice[] = [];
+    const notices: HeartbeatNowNotice[] = [];
     const watch = change.movesPartitions ? this.#watches.get(group) : undefined;
     if (watch !== undefined) {
       for (const memberId of watch.progress(change)) {
@@ -588,7 +597,7 @@ export class ConsumerGroups {
   }
 }
 
-const actorIn = ({ actor }: ConsumerHeartbeat, facts: MemberFacts): GroupMember['actor'] =>
+const actorIn = ({ actor }: ConsumerHeartbeat, facts: MemberMetadata): GroupMember['actor'] =>
   facts.subscription.topicPattern === '' ? undefined : actor;
 
 const saysNothingNew = (request: ConsumerHeartbeat): boolean =>

@@ -6,12 +6,12 @@ import type { ErrorCode } from '@relevo/base/errors';
 import type { Actor } from '@relevo/base/rights';
 import type { ReaderReport } from '@relevo/domain/reader-report';
 import type { ShardMarker, ShardProducer } from '../shard.ts';
-import type { Caller, MemberClaim } from './callers.ts';
+import type { Caller, ClaimedMembership } from './callers.ts';
 import type { ClassicCalls } from './classic-calls.ts';
 import type { ShareGroupCalls } from './share-calls.ts';
 import type { TopicPartitions } from './topic-catalog.ts';
 
-export type { Caller, MemberClaim } from './callers.ts';
+export type { Caller, ClaimedMembership } from './callers.ts';
 export type { TopicPartitions } from './topic-catalog.ts';
 
 export interface Subscription {
@@ -81,7 +81,7 @@ export interface OffsetRefusal {
   readonly message: string;
 }
 
-export interface CommitOffsets extends MemberClaim {
+export interface CommitOffsets extends ClaimedMembership {
   /** How long to keep the offsets, which old Kafka clients can choose. Default: the broker's offset retention. */
   readonly retentionMs?: number | undefined;
   readonly offsets: readonly OffsetToCommit[];
@@ -95,12 +95,12 @@ export interface CommitInTransaction extends CommitOffsets {
 }
 
 /** Identifies one run of a mirror's periodic copying of group offsets. Requests from earlier runs are refused. */
-export interface OffsetRound {
+export interface OffsetCopyRound {
   readonly mirror: string;
   readonly round: string;
 }
 
-export interface CopyOffsets extends OffsetRound {
+export interface CopyOffsets extends OffsetCopyRound {
   readonly group: string;
   readonly topicId: string;
   /** The group's committed offsets in the source cluster. -1 deletes an offset (from metadata.version 17 on). */
@@ -114,7 +114,7 @@ export interface FetchedOffset extends CommittedOffset {
   readonly isUnstable?: true;
 }
 
-export interface FetchOffsets extends MemberClaim {
+export interface FetchOffsets extends ClaimedMembership {
   /** Whether to flag a partition as unstable if an open transaction has committed an offset for it. Default: false. */
   readonly requireStable?: boolean;
   /** If true, offsets that never expire are returned with leader epoch -4, so that a mirror can recognize them. */
@@ -225,7 +225,7 @@ export interface LowestOffset {
   readonly group: string;
 }
 
-export type MemberInEpoch = Pick<MemberClaim, 'group' | 'memberId' | 'memberEpoch'>;
+export type MemberInEpoch = Pick<ClaimedMembership, 'group' | 'memberId' | 'memberEpoch'>;
 /** One answer for each member. Undefined means that the member must send a full heartbeat. */
 export type RenewalAnswers = readonly (ConsumerHeartbeatAnswer | undefined)[];
 
@@ -240,7 +240,7 @@ export interface GroupCalls extends ClassicCalls, ShareGroupCalls {
   readonly commitInTransaction: [CommitInTransaction, readonly OffsetRefusal[]];
   /** Writes a transaction marker, which commits or aborts the producer's pending offsets at this coordinator. */
   readonly writeMarker: [ShardMarker & { readonly transactionVersion: number }, undefined];
-  readonly beginOffsetRound: [OffsetRound, undefined];
+  readonly beginOffsetRound: [OffsetCopyRound, undefined];
   /** Stores offsets that a mirror has copied. Returns warnings about those that were not applied. */
   readonly copyOffsets: [CopyOffsets, readonly string[]];
   readonly fetchOffsets: [FetchOffsets, readonly FetchedOffset[]];
@@ -254,7 +254,7 @@ export interface GroupCalls extends ClassicCalls, ShareGroupCalls {
 }
 
 /** The member should send a heartbeat now, because its assignment has changed. */
-export interface GroupNotice {
+export interface HeartbeatNowNotice {
   readonly group: string;
   readonly memberId: string;
 }

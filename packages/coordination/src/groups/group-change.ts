@@ -5,12 +5,12 @@
 import { assert } from '@relevo/base/assert';
 import { actorKey } from '@relevo/base/rights';
 import type { CoordinatorRecord, Now } from '../shard.ts';
-import type { Upgrade, ConsumerGroup, GroupMember } from './consumer-group.ts';
-import { holds } from './consumer-group.ts';
+import type { GroupUpgrade, ConsumerGroup, GroupMember } from './consumer-group.ts';
+import { holdsPartition } from './consumer-group.ts';
 import {
   assignmentRecord,
   epochRecord,
-  factsRecord,
+  memberMetadataRecord,
   joinRecord,
   patternRecord,
   rebalanceRecord,
@@ -45,7 +45,7 @@ export class GroupChange {
   }
 
   /** Adds the members of an upgraded classic group, which keep their partitions. */
-  startWith({ epoch, members }: Upgrade): void {
+  startWith({ epoch, members }: GroupUpgrade): void {
     this.epoch = epoch;
     this.targetEpoch = epoch;
     for (const member of members) {
@@ -160,7 +160,7 @@ export class GroupChange {
     const before = this.before.ownerOf(topicId, partition);
     if (before !== undefined && !this.#members.has(before)) return before;
     for (const member of this.#members.values()) {
-      if (member !== undefined && holds(member, topicId, partition)) return member.id;
+      if (member !== undefined && holdsPartition(member, topicId, partition)) return member.id;
     }
     return undefined;
   }
@@ -182,14 +182,14 @@ export class GroupChange {
       records.push(
         assignmentRecord(groupId, memberId, undefined),
         joinRecord(groupId, memberId, undefined),
-        factsRecord(groupId, memberId, undefined),
+        memberMetadataRecord(groupId, memberId, undefined),
       );
     }
     for (const [memberId, member] of this.#members) {
       if (member === undefined) continue;
       const before = members.get(memberId);
       if (member.facts !== before?.facts) {
-        records.push(factsRecord(groupId, memberId, member.facts));
+        records.push(memberMetadataRecord(groupId, memberId, member.facts));
       }
       if (
         member.joinedMs !== before?.joinedMs ||

@@ -4,7 +4,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { CallId, CoordinatorRecord } from '../shard.ts';
-import type { GroupTurn } from './group-turn.ts';
+import type { GroupDecisionBuilder } from './group-turn.ts';
 import { checkOffsetsGroupId } from './heartbeat-checks.ts';
 
 /** One step of a deletion ends when its tombstones reach this size. */
@@ -27,7 +27,7 @@ export class GroupDeletions {
     this.#deps = deps;
   }
 
-  start(group: string, call: CallId, turn: GroupTurn): void {
+  start(group: string, call: CallId, turn: GroupDecisionBuilder): void {
     checkOffsetsGroupId(group);
     this.#checkEmpty(group);
     this.#step(group, call, turn);
@@ -38,7 +38,7 @@ export class GroupDeletions {
     return this.#unfinished.size > 0 ? 0 : undefined;
   }
 
-  tick(turn: GroupTurn): void {
+  tick(turn: GroupDecisionBuilder): void {
     const [next] = this.#unfinished;
     if (next === undefined) return;
     const [call, group] = next;
@@ -60,7 +60,7 @@ export class GroupDeletions {
     checkEmpty(group, this.#deps.memberCount(group));
   }
 
-  #step(group: string, call: CallId, turn: GroupTurn): void {
+  #step(group: string, call: CallId, turn: GroupDecisionBuilder): void {
     let bytes = 0;
     for (const record of this.#deps.offsets(group)) {
       turn.records.push(record);

@@ -10,7 +10,7 @@ import type {
 import type { MemberSessions } from './member-sessions.ts';
 import { addPartition, eachPartition, inOrder, listPartitions } from './partitions.ts';
 import type { Partitions } from './partitions.ts';
-import { KEPT_ACROSS_PROTOCOLS } from './reasons.ts';
+import { KEPT_ACROSS_PROTOCOLS_REASON } from './reasons.ts';
 import { preferredAssignor } from './rebalance.ts';
 import { liveNameOf, storageNameOf } from './topic-catalog.ts';
 import type { TopicCatalog } from './topic-catalog.ts';
@@ -129,7 +129,7 @@ function describePartitions(
         partition,
         memberId,
         assignedMs: isKept ? beginsMs : (move?.atMs ?? 0),
-        reason: isKept ? KEPT_ACROSS_PROTOCOLS : (group?.history.reasonOf(move) ?? ''),
+        reason: isKept ? KEPT_ACROSS_PROTOCOLS_REASON : (group?.history.reasonOf(move) ?? ''),
         committed: committed !== undefined && committed.offset >= 0 ? committed : undefined,
       };
     });

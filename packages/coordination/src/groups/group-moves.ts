@@ -8,13 +8,13 @@
  * An empty group takes the type of its next member. A conversion does not affect committed offsets.
  */
 import type { CallId, Now } from '../shard.ts';
-import type { ClassicClaim, JoinGroup, LeaveGroup, SyncGroup } from './classic-calls.ts';
+import type { ClassicSender, JoinGroup, LeaveGroup, SyncGroup } from './classic-calls.ts';
 import { checkJoin, tooLarge } from './classic-checks.ts';
 import type { ClassicGroups } from './classic-groups.ts';
 import { ClassicMembers } from './classic-members.ts';
 import { GROUP_BYTES_MAX, bytesOf, classicGroupRecord } from './classic-records.ts';
-import type { GroupTurn } from './group-turn.ts';
-import { downgraded, upgradeOf } from './classic-upgrade.ts';
+import type { GroupDecisionBuilder } from './group-turn.ts';
+import { downgradeToClassic, upgradeFromClassic } from './classic-upgrade.ts';
 import type { ConsumerGroup } from './consumer-group.ts';
 import { groupDeletion } from './consumer-group-records.ts';
 import type { ConsumerGroups } from './consumer-groups.ts';
@@ -31,7 +31,7 @@ interface GroupMovesDeps {
   readonly newMemberId: () => string;
 }
 
-export class GroupMoves {
+export class GroupMigrations {
   readonly #settings: GroupSettings;
   readonly #classic: ClassicGroups;
   readonly #consumers: ConsumerGroups;
@@ -46,47 +46,47 @@ export class GroupMoves {
     this.#members = new ClassicMembers(deps);
   }
 
-  consumerHeartbeat(request: ConsumerHeartbeat, call: CallId, turn: GroupTurn): void {
+  consumerHeartbeat(request: ConsumerHeartbeat, call: CallId, turn: GroupDecisionBuilder): void {
     const { now } = turn;
     const classic = request.memberEpoch === 0 ? this.#classic.groups.get(request.group) : undefined;
     if (classic === undefined) {
-      turn.take(call, this.#consumers.heartbeat(request, now));
+      turn.addOutcome(call, this.#consumers.heartbeat(request, now));
       const { group, memberId, report } = request;
       if (report) this.#consumers.sessions.report(group, memberId, report, now.wallMs);
       return;
     }
-    const upgrade = upgradeOf(classic, this.#topics);
+    const upgrade = upgradeFromClassic(classic, this.#topics);
     const outcome = this.#consumers.heartbeat(request, now, { upgrade });
     const bytes = bytesOf(outcome.records);
     if (bytes > GROUP_BYTES_MAX) throw tooLarge(classic.id, bytes);
-    this.#classic.giveUp(classic, turn);
+    this.#classic.removeForUpgrade(classic, turn);
     for (const { id, facts } of upgrade.members) {
       const timeoutMs = facts.classic?.sessionTimeoutMs;
-      this.#consumers.sessions.heard(classic.id, id, now.monotonicMs, timeoutMs);
+      this.#consumers.sessions.extend(classic.id, id, now.monotonicMs, timeoutMs);
     }
-    turn.take(call, outcome);
+    turn.addOutcome(call, outcome);
   }
 
-  join(request: JoinGroup, call: CallId, turn: GroupTurn): void {
+  join(request: JoinGroup, call: CallId, turn: GroupDecisionBuilder): void {
     checkJoin(request, this.#settings);
     const consumer = this.#consumers.groups.get(request.group);
     if (consumer === undefined) {
       this.#classic.join(request, call, turn);
     } else if (consumer.members.size > 0) {
-      turn.take(call, this.#members.join(consumer, request, turn.now));
+      turn.addOutcome(call, this.#members.join(consumer, request, turn.now));
     } else {
       this.#classic.join(request, call, turn, consumer.epoch);
       turn.records.unshift(...groupDeletion(consumer));
     }
   }
 
-  sync(request: SyncGroup, call: CallId, turn: GroupTurn): void {
+  sync(request: SyncGroup, call: CallId, turn: GroupDecisionBuilder): void {
     const consumer = this.#consumers.groups.get(request.group);
     if (consumer === undefined) this.#classic.sync(request, call, turn);
     else turn.answer(call, this.#members.sync(consumer, request, turn.now));
   }
 
-  heartbeat(claim: ClassicClaim, call: CallId, turn: GroupTurn): void {
+  heartbeat(claim: ClassicSender, call: CallId, turn: GroupDecisionBuilder): void {
     const consumer = this.#consumers.groups.get(claim.group);
     if (consumer === undefined) {
       this.#classic.heartbeat(claim, call, turn);
@@ -96,15 +96,16 @@ export class GroupMoves {
     turn.answer(call, undefined);
   }
 
-  leave(request: LeaveGroup, call: CallId, turn: GroupTurn): void {
+  leave(request: LeaveGroup, call: CallId, turn: GroupDecisionBuilder): void {
     const consumer = this.#consumers.groups.get(request.group);
     if (consumer === undefined) this.#classic.leave(request, call, turn);
-    else turn.take(call, this.#members.leave(consumer, request, turn.now));
+    else turn.addOutcome(call, this.#members.leave(consumer, request, turn.now));
   }
 
-  removeMember(request: RemoveMember, call: CallId, turn: GroupTurn): void {
+  removeMember(request: RemoveMember, call: CallId, turn: GroupDecisionBuilder): void {
     const classic = this.#classic.groups.get(request.group);
-    if (classic === undefined) turn.take(call, this.#consumers.removeMember(request, turn.now));
+    if (classic === undefined)
+      turn.addOutcome(call, this.#consumers.removeMember(request, turn.now));
     else this.#classic.removeMember(classic, request, call, turn);
   }
 
@@ -113,7 +114,7 @@ export class GroupMoves {
     return this.#consumers.onlyClassic.size > 0 ? 0 : undefined;
   }
 
-  tick(turn: GroupTurn): void {
+  tick(turn: GroupDecisionBuilder): void {
     for (const groupId of this.#consumers.onlyClassic) {
       this.#consumers.onlyClassic.delete(groupId);
       const group = this.#consumers.groups.get(groupId);
@@ -124,8 +125,8 @@ export class GroupMoves {
     }
   }
 
-  #downgrade(group: ConsumerGroup, turn: GroupTurn): void {
-    const classic = downgraded(group, this.#topics, turn.now.wallMs);
+  #downgrade(group: ConsumerGroup, turn: GroupDecisionBuilder): void {
+    const classic = downgradeToClassic(group, this.#topics, turn.now.wallMs);
     const deletion = deletionWithMembers(group, turn.now);
     // If the downgrade does not fit into one batch, the group stays a consumer group.
     if (bytesOf([...deletion, classicGroupRecord(classic)]) > GROUP_BYTES_MAX) return;
@@ -133,7 +134,7 @@ export class GroupMoves {
     for (const memberId of group.members.keys()) {
       this.#consumers.sessions.removed(group.id, memberId);
     }
-    this.#classic.adopt(classic, turn);
+    this.#classic.addDowngraded(classic, turn);
   }
 }
 

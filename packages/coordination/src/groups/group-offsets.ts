@@ -17,11 +17,11 @@ import {
 import type { OffsetCommitKey } from '@relevo/kafka-protocol/gen/offset-commit-key';
 import type { OffsetCommitValue } from '@relevo/kafka-protocol/gen/offset-commit-value';
 import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
-import type { Adoption } from '../carried/entries.ts';
+import type { StateImport } from '../carried/entries.ts';
 import { recordOf } from '../record-of.ts';
 import { expiryMsOf } from '../shard.ts';
 import type { CoordinatorRecord, Now, ReplayedAt, ShardMarker, Steps } from '../shard.ts';
-import { adoptOffsets } from './adopted-offsets.ts';
+import { importOffsets } from './adopted-offsets.ts';
 import type { TopicOffsets } from './committed-offsets.ts';
 import { CommittedOffsets } from './committed-offsets.ts';
 import type {
@@ -37,7 +37,7 @@ import type { GroupSettings } from './group-settings.ts';
 import { checkGroupId, checkOffsetsGroupId, unknownGroup } from './heartbeat-checks.ts';
 import { MirroredOffsets } from './mirrored-offsets.ts';
 import { NEVER_MS, decodeOffset, encodeEpoch } from './offset-codec.ts';
-import { OFFSETS_ONLY } from './offset-rules.ts';
+import { OFFSETS_ONLY_RULES } from './offset-rules.ts';
 import type { CommitCheck, OffsetRules } from './offset-rules.ts';
 import { PendingOffsets } from './pending-offsets.ts';
 import { liveNameOf, storageNameOf } from './topic-catalog.ts';
@@ -130,7 +130,7 @@ export class GroupOffsets {
     for (const offset of request.offsets) {
       const { topic, partition } = offset;
       const found = this.#topics.find(topic);
-      const hold = found && this.#topics.holdOn?.(found.topicId, 'commit offsets');
+      const hold = found && this.#topics.stateChangeRefusal?.(found.topicId, 'commit offsets');
       // Fail the whole request on a retriable error, because clients do not retry single
       // partitions.
       if (hold && ERRORS[hold.code].retriable) throw new ApiError(hold.code, hold.message);
@@ -149,7 +149,7 @@ export class GroupOffsets {
       };
       const key = { group: request.group, topic: found?.storageName ?? topic, partition };
       if (version === EXPIRING_VERSION && !bindings.has(topic))
-        bindings.set(topic, this.#binding(key, value));
+        bindings.set(topic, this.#topicIdRecords(key, value));
       const record = {
         key: encodeRecordKey(offsetCommitRecord, key),
         value: encodeRecordValue(offsetCommitRecord, value, version),
@@ -171,7 +171,7 @@ export class GroupOffsets {
    * commit uses an old record version without a topic id, so its offset could otherwise be applied
    * to a re-created topic of the same name.
    */
-  #binding(key: OffsetCommitKey, value: OffsetCommitValue): readonly CoordinatorRecord[] {
+  #topicIdRecords(key: OffsetCommitKey, value: OffsetCommitValue): readonly CoordinatorRecord[] {
     const offsets = this.committed.topics(key.group).get(key.topic);
     if (offsets?.topicId === value.topicId) return [];
     const ofDeleted = offsets?.isOf(value.topicId) === false ? [...offsets.partitions()] : [];
@@ -214,8 +214,8 @@ export class GroupOffsets {
     return stale === undefined ? undefined : { code: 'STALE_MEMBER_EPOCH', message: stale };
   }
 
-  adopt(adoption: Adoption): Steps {
-    return adoptOffsets(adoption, this.committed, this.#pending);
+  importState(adoption: StateImport): Steps {
+    return importOffsets(adoption, this.committed, this.#pending);
   }
 
   fetch(request: FetchOffsets): readonly FetchedOffset[] {
@@ -281,7 +281,7 @@ export class GroupOffsets {
   delete({ group, topics }: DeleteOffsets): Recorded<readonly OffsetRefusal[]> {
     checkGroupId(group);
     const rules = this.#deps.rulesOf(group);
-    if (rules === OFFSETS_ONLY && !this.committed.has(group)) throw unknownGroup(group);
+    if (rules === OFFSETS_ONLY_RULES && !this.committed.has(group)) throw unknownGroup(group);
     rules.checkDelete();
     const refusals: OffsetRefusal[] = [];
     const records: CoordinatorRecord[] = [];
@@ -290,7 +290,7 @@ export class GroupOffsets {
       const offsets = this.committed.topics(group).get(stored);
       const listed = partitions.length > 0 ? partitions : [...(offsets?.partitions() ?? [])];
       for (const partition of listed) {
-        if (rules.reads(topic)) {
+        if (rules.subscribesTo(topic)) {
           const message = `members of group "${group}" read topic "${topic}"; stop them first`;
           refusals.push({ topic, partition, code: 'GROUP_SUBSCRIBED_TO_TOPIC', message });
         } else if (
@@ -323,7 +323,7 @@ export class GroupOffsets {
     for (const group of this.committed.groupIds()) {
       for (const [topic, offsets] of this.committed.topics(group)) {
         if (offsets.topicId === ZERO_UUID)
-          offsets.topicId = this.#topics.storedAs(topic)?.topicId ?? ZERO_UUID;
+          offsets.topicId = this.#topics.findByStorageName(topic)?.topicId ?? ZERO_UUID;
       }
     }
     this.#nextCheckMs = now.monotonicMs + this.#settings.offsetsRetentionCheckIntervalMs;
@@ -404,12 +404,13 @@ export class GroupOffsets {
     rules: OffsetRules,
     nowMs: number,
   ): number[] {
-    const owner = this.#topics.storedAs(storageName);
+    const owner = this.#topics.findByStorageName(storageName);
     if (owner && this.#topics.isHidden(owner.topicId)) return [];
     const topic = liveNameOf(this.#topics, storageName);
     const isGone = topic === undefined || this.#isOfOldTopic(topic, offsets);
     if (isGone) return [...offsets.partitions()];
-    if (rules.reads(topic) || this.#topics.isMirrored?.(owner?.topicId ?? '') === true) return [];
+    if (rules.subscribesTo(topic) || this.#topics.isMirrored?.(owner?.topicId ?? '') === true)
+      return [];
     return [...offsets.partitions()].filter((partition) =>
       this.#isExpired(offsets, partition, rules, nowMs),
     );
@@ -462,7 +463,7 @@ export class GroupOffsets {
       for (const key of this.#pending.keysOf(group)) {
         this.#pending.drop(key, (pending) => pending.value.topicId === offsets.topicId);
       }
-      offsets.startOver(value.topicId);
+      offsets.resetForNewTopic(value.topicId);
     }
     offsets.set(partition, decodeOffset(value));
   }

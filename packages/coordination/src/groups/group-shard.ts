@@ -10,14 +10,14 @@ import { ApiError } from '@relevo/base/errors';
 import type { StateSizes } from '@relevo/base/state-budgets';
 import { recordType } from '@relevo/kafka-protocol/coordinator-record';
 import { groupMetadataRecord, offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
-import type { Adoption } from '../carried/entries.ts';
+import type { StateImport } from '../carried/entries.ts';
 import { ShardProducers } from '../shard-producers.ts';
 import type {
   CallId,
   CallRefusal,
   CoordinatorRecord,
   Decision,
-  NewState,
+  CreatedState,
   Now,
   ReplayedAt,
   RequestOf,
@@ -25,7 +25,7 @@ import type {
   Steps,
   ShardMarker,
 } from '../shard.ts';
-import { NOTHING } from '../shard.ts';
+import { EMPTY_DECISION } from '../shard.ts';
 import type { ClassicCalls } from './classic-calls.ts';
 import { classicSummary, describeClassicGroup } from './classic-descriptions.ts';
 import { ClassicGroups } from './classic-groups.ts';
@@ -33,7 +33,12 @@ import { classicOffsetRules } from './classic-offset-rules.ts';
 import { classicGroupDeletion } from './classic-records.ts';
 import { groupDeletion } from './consumer-group-records.ts';
 import { ConsumerGroups } from './consumer-groups.ts';
-import type { GroupCalls, GroupDescription, GroupNotice, GroupSummary } from './group-calls.ts';
+import type {
+  GroupCalls,
+  GroupDescription,
+  HeartbeatNowNotice,
+  GroupSummary,
+} from './group-calls.ts';
 import { GroupDeletions } from './group-deletions.ts';
 import {
   describeConsumerGroup,
@@ -41,15 +46,15 @@ import {
   offsetsSummary,
   summaryOf,
 } from './group-descriptions.ts';
-import { GroupMoves } from './group-moves.ts';
+import { GroupMigrations } from './group-moves.ts';
 import { GroupOffsets } from './group-offsets.ts';
 import type { GroupSettings } from './group-settings.ts';
-import { GroupTurn } from './group-turn.ts';
+import { GroupDecisionBuilder } from './group-turn.ts';
 import { checkOffsetsGroupId, unknownGroup } from './heartbeat-checks.ts';
 import { lowestOffsets } from './lowest-offsets.ts';
 import type { LiveGroup } from './lowest-offsets.ts';
 import type { OffsetRules } from './offset-rules.ts';
-import { OFFSETS_ONLY, consumerOffsetRules } from './offset-rules.ts';
+import { OFFSETS_ONLY_RULES, consumerOffsetRules } from './offset-rules.ts';
 import { isShareCall } from './share-calls.ts';
 import { SHARE_RECORD_TYPES } from './share-group.ts';
 import { ShareGroups } from './share-groups.ts';
@@ -80,18 +85,18 @@ export interface GroupShardDeps {
   readonly mayDescribe: MayDescribe;
 }
 
-type GroupDecision = Decision<GroupResponse, GroupNotice>;
+type GroupDecision = Decision<GroupResponse, HeartbeatNowNotice>;
 
 interface Result extends Partial<Omit<GroupDecision, 'replies'>> {
   readonly response: GroupResponse;
 }
 
-export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotice> {
+export class GroupShard implements Shard<GroupRequest, GroupResponse, HeartbeatNowNotice> {
   readonly #topics: TopicCatalog;
   readonly #consumers: ConsumerGroups;
   readonly #classic: ClassicGroups;
   readonly #shares: ShareGroups;
-  readonly #moves: GroupMoves;
+  readonly #moves: GroupMigrations;
   readonly #offsets: GroupOffsets;
   readonly #producers = new ShardProducers();
   readonly #deletions: GroupDeletions;
@@ -113,7 +118,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
         this.#offsets.committed.has(id),
     });
     const parts = { classic: this.#classic, consumers: this.#consumers };
-    this.#moves = new GroupMoves(settings, { ...deps, ...parts });
+    this.#moves = new GroupMigrations(settings, { ...deps, ...parts });
     this.#offsets = new GroupOffsets(settings, {
       topics,
       groupIds: () => this.#groupIds(),
@@ -133,7 +138,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
       const refusal: CallRefusal = { code: error.code, message: error.message };
-      return { ...NOTHING, replies: [{ to: call, outcome: { refusal } }] };
+      return { ...EMPTY_DECISION, replies: [{ to: call, outcome: { refusal } }] };
     }
   }
 
@@ -146,7 +151,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
 
   /** Dispatches a request. Classic members wait for each other, so it can yield several replies, or none. */
   #decide(request: GroupRequest, call: CallId, now: Now): GroupDecision {
-    const turn = new GroupTurn(now);
+    const turn = new GroupDecisionBuilder(now);
     switch (request.kind) {
       case 'consumerHeartbeat':
         this.#moves.consumerHeartbeat(request.request, call, turn);
@@ -171,7 +176,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
         return turn.decision();
       default: {
         const { response, ...effects } = this.#answer(request, now);
-        return { ...NOTHING, ...effects, replies: [{ to: call, outcome: { response } }] };
+        return { ...EMPTY_DECISION, ...effects, replies: [{ to: call, outcome: { response } }] };
       }
     }
   }
@@ -181,10 +186,10 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
       case 'memberDisconnected':
         return this.#consumers.disconnected(request, now);
       case 'renewMembers':
-        return { response: request.map((member) => this.#consumers.renew(member, now)) };
+        return { response: request.map((member) => this.#consumers.renewSession(member, now)) };
       case 'commitOffsets': {
         const result = this.#offsets.commit(request, now);
-        this.#classic.committed(request, now);
+        this.#classic.onOffsetCommit(request, now);
         return result;
       }
       case 'commitInTransaction':
@@ -227,7 +232,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
     }
   }
 
-  *adopt(adoption: Adoption): Steps {
+  *adopt(adoption: StateImport): Steps {
     const entries = adoption.entries.filter((entry) => {
       if (entry.type !== 'offset' || !this.#shares.has(entry.group)) return true;
       adoption.note(
@@ -236,11 +241,11 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
       );
       return false;
     });
-    yield* this.#offsets.adopt({ ...adoption, entries });
+    yield* this.#offsets.importState({ ...adoption, entries });
     yield* this.#shares.adopt(adoption);
   }
 
-  forget(_call: CallId): void {
+  abandonCall(_call: CallId): void {
     // As in Kafka, a pending JoinGroup or SyncGroup stays valid when its client disconnects.
   }
 
@@ -306,7 +311,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
     const group = this.#consumers.groups.get(id);
     if (group !== undefined) return consumerOffsetRules(group);
     const classic = this.#classic.groups.get(id);
-    return classic === undefined ? OFFSETS_ONLY : classicOffsetRules(classic);
+    return classic === undefined ? OFFSETS_ONLY_RULES : classicOffsetRules(classic);
   }
 
   // ------------------------------------------------------------------------------------------------ time
@@ -315,7 +320,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
    * Whether this broker must be sure that it is still the coordinator before it answers. A deposed
    * coordinator could return old committed offsets, and the consumer would process records again.
    */
-  needsLatest({ kind }: GroupRequest): boolean {
+  needsFreshState({ kind }: GroupRequest): boolean {
     return kind === 'fetchOffsets' || kind === 'describeGroup' || kind === 'copyOffsets';
   }
 
@@ -343,7 +348,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
    * coordinator that is not ready queues them. Otherwise nobody would read the member's partitions
    * until its session timed out.
    */
-  isSentOnce({ kind, request }: GroupRequest): boolean {
+  isNeverRetried({ kind, request }: GroupRequest): boolean {
     const isLeave =
       kind === 'leaveGroup'
         ? request.members.length === 1 && request.members[0]?.memberId !== ''
@@ -356,7 +361,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
     // Return these records so that they are applied first. The timers below could otherwise act on
     // an outdated state of the same group.
     if (records.length > 0) return { records, notices, replies: [] };
-    const turn = new GroupTurn(now);
+    const turn = new GroupDecisionBuilder(now);
     this.#moves.tick(turn);
     this.#classic.tick(turn);
     if (turn.isEmpty) turn.records.push(...this.#shares.tick(now));
@@ -378,13 +383,13 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
 
   rightsChanged(): GroupDecision {
     this.#consumers.rightsChanged();
-    return NOTHING;
+    return EMPTY_DECISION;
   }
 
   topicsChanged(names: ReadonlySet<string>, _now: Now): GroupDecision {
     this.#consumers.topicsChanged(names);
     this.#offsets.topicsChanged(names);
-    return NOTHING;
+    return EMPTY_DECISION;
   }
 
   // ----------------------------------------------------------------------------------------------- state
@@ -399,7 +404,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
     return sizes;
   }
 
-  newState({ kind, request }: GroupRequest): NewState | undefined {
+  createdState({ kind, request }: GroupRequest): CreatedState | undefined {
     if (kind === 'commitOffsets' || kind === 'commitInTransaction') {
       if (!this.#offsets.wouldGrow(request)) return undefined;
       return { kinds: ['offsets'], isGrowth: this.#exists(request.group) };
@@ -451,7 +456,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, GroupNotic
     this.#shares.loaded(now);
     this.#offsets.loaded(now);
     this.#isLoading = false;
-    const turn = new GroupTurn(now);
+    const turn = new GroupDecisionBuilder(now);
     this.#classic.loaded(turn);
     return turn.decision();
   }

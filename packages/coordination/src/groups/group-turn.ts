@@ -3,7 +3,7 @@ import type { ApiError } from '@relevo/base/errors';
 import type { CallId, CoordinatorRecord, Decision, Now, Reply } from '../shard.ts';
 import type { JoinGroupAnswer, LeftMember, SyncGroupAnswer } from './classic-calls.ts';
 import type { Outcome } from './consumer-groups.ts';
-import type { ConsumerHeartbeatAnswer, GroupNotice } from './group-calls.ts';
+import type { ConsumerHeartbeatAnswer, HeartbeatNowNotice } from './group-calls.ts';
 
 type Answer =
   | ConsumerHeartbeatAnswer
@@ -12,18 +12,18 @@ type Answer =
   | readonly LeftMember[]
   | undefined;
 
-export class GroupTurn {
+export class GroupDecisionBuilder {
   readonly now: Now;
   readonly records: CoordinatorRecord[] = [];
   readonly replies: Reply<Answer>[] = [];
-  readonly notices: GroupNotice[] = [];
+  readonly notices: HeartbeatNowNotice[] = [];
 
   constructor(now: Now) {
     this.now = now;
   }
 
   /** Adds the result of a consumer group request: its log records, member notifications and response. */
-  take(call: CallId, { response, records, notices }: Outcome<Answer>): void {
+  addOutcome(call: CallId, { response, records, notices }: Outcome<Answer>): void {
     this.records.push(...records);
     this.notices.push(...notices);
     this.answer(call, response);
@@ -37,7 +37,7 @@ export class GroupTurn {
     return this.records.length === 0 && this.replies.length === 0;
   }
 
-  decision(): Decision<Answer, GroupNotice> {
+  decision(): Decision<Answer, HeartbeatNowNotice> {
     return { records: this.records, replies: this.replies, notices: this.notices };
   }
 

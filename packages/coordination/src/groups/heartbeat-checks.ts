@@ -4,7 +4,7 @@ import { listText } from '@relevo/base/list-text';
 import { isTopicName } from '@relevo/base/topic-name';
 import { ASSIGNORS } from './assignors/known-assignors.ts';
 import type { GroupMember } from './consumer-group.ts';
-import { AWAY_EPOCH } from './consumer-group.ts';
+import { STATIC_LEAVE_EPOCH } from './consumer-group.ts';
 import type { ConsumerHeartbeat } from './group-calls.ts';
 import type { Partitions } from './partitions.ts';
 import { isSubset } from './partitions.ts';
@@ -58,7 +58,7 @@ export function checkMember(
 
 export function checkHeartbeat(request: ConsumerHeartbeat): void {
   const { memberEpoch, instanceId, subscription, rebalanceTimeoutMs } = request;
-  checkMember(request, AWAY_EPOCH);
+  checkMember(request, STATIC_LEAVE_EPOCH);
   checkLength(instanceId, 'instance id');
   if (instanceId === '') throw invalid('the instance id is empty');
   if (rebalanceTimeoutMs !== undefined) {

@@ -1,17 +1,17 @@
 import { sameProtocols } from './classic-group.ts';
-import type { ClassicFacts, MemberFacts } from './consumer-group.ts';
+import type { ClassicMemberMetadata, MemberMetadata } from './consumer-group.ts';
 import type { ConsumerHeartbeat, Subscription, SubscriptionChange } from './group-calls.ts';
 
 /** What is known about a member after a heartbeat. Returns the same object if nothing is new. */
-export function factsAfter(
-  before: MemberFacts,
+export function metadataAfterHeartbeat(
+  before: MemberMetadata,
   request: ConsumerHeartbeat,
-  classic: ClassicFacts | undefined,
-): MemberFacts {
+  classic: ClassicMemberMetadata | undefined,
+): MemberMetadata {
   const { caller } = request;
   const isSameCaller =
     caller.clientId === before.caller.clientId && caller.host === before.caller.host;
-  const after: MemberFacts = {
+  const after: MemberMetadata = {
     instanceId: request.instanceId ?? before.instanceId,
     rack: request.rack ?? before.rack,
     caller: isSameCaller ? before.caller : caller,
@@ -31,7 +31,10 @@ export function factsAfter(
   return isSame ? before : after;
 }
 
-const isSameClassic = (a: ClassicFacts | undefined, b: ClassicFacts | undefined): boolean =>
+const isSameClassic = (
+  a: ClassicMemberMetadata | undefined,
+  b: ClassicMemberMetadata | undefined,
+): boolean =>
   a === b ||
   (a !== undefined &&
     b !== undefined &&

@@ -52,7 +52,7 @@ export class MemberSessions {
   }
 
   /** Starts or extends a member's session. Pass `timeoutMs` if the default timeout does not apply. */
-  heard(
+  extend(
     groupId: string,
     memberId: string,
     nowMs: number,
@@ -75,7 +75,12 @@ export class MemberSessions {
   }
 
   /** Starts the time within which a member must give up partitions. An undefined timeout cancels it. */
-  revoking(groupId: string, memberId: string, nowMs: number, timeoutMs: number | undefined): void {
+  startRevocation(
+    groupId: string,
+    memberId: string,
+    nowMs: number,
+    timeoutMs: number | undefined,
+  ): void {
     const session = this.#find(groupId, memberId);
     if (session === undefined) return;
     session.revocation = timeoutMs === undefined ? undefined : { sinceMs: nowMs, timeoutMs };
@@ -126,7 +131,7 @@ export class MemberSessions {
 
   /** Returns the expired members of one group, for the caller to remove. Empty if no group has any. */
   expired(nowMs: number, limit: number = Infinity): Expiry[] {
-    const first = this.#deadlines.take(nowMs);
+    const first = this.#deadlines.takeExpired(nowMs);
     if (first === undefined) return [];
     const found = [expiryOf(first, nowMs)];
     for (const session of this.#sessions.get(first.groupId)?.values() ?? []) {

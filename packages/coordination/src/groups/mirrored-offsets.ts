@@ -10,7 +10,7 @@ import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { recordOf } from '../record-of.ts';
 import type { CallRefusal, CoordinatorRecord } from '../shard.ts';
 import type { CommittedOffsets, StoredOffset, TopicOffsets } from './committed-offsets.ts';
-import type { CopyOffsets, OffsetRound, OffsetToCommit } from './group-calls.ts';
+import type { CopyOffsets, OffsetCopyRound, OffsetToCommit } from './group-calls.ts';
 import { NEVER_MS, encodeOffset } from './offset-codec.ts';
 import type { OffsetRules } from './offset-rules.ts';
 import type { PendingOffsets } from './pending-offsets.ts';
@@ -36,7 +36,7 @@ export class MirroredOffsets {
     this.#deps = deps;
   }
 
-  begin({ mirror, round }: OffsetRound): void {
+  begin({ mirror, round }: OffsetCopyRound): void {
     this.#rounds.set(mirror, round);
   }
 
@@ -81,7 +81,7 @@ export class MirroredOffsets {
         records.push(commitRecord(key, topicId, { offset, metadata, origin, isPermanent }, nowMs));
       }
     }
-    if (rulesOf(group).reads(name)) {
+    if (rulesOf(group).subscribesTo(name)) {
       if (!isSettled && records.length > 0)
         throw new ApiError('REBALANCE_IN_PROGRESS', 'it is rebalancing here');
       return {
@@ -102,8 +102,8 @@ export class MirroredOffsets {
   ): { records: CoordinatorRecord[]; bytes: number } {
     const { topics, pending } = this.#deps;
     const renewal = { records: [] as CoordinatorRecord[], bytes: 0 };
-    const found = topics.storedAs(topic);
-    if (!found || !offsets.isOf(found.topicId) || rules.reads(found.name)) return renewal;
+    const found = topics.findByStorageName(topic);
+    if (!found || !offsets.isOf(found.topicId) || rules.subscribesTo(found.name)) return renewal;
     const isMirrored = topics.isMirrored?.(found.topicId) === true;
     const origin = isMirrored ? 'clientWhileMirrored' : 'client';
     for (const partition of offsets.partitions()) {

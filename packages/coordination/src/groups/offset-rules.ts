@@ -3,7 +3,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { CoordinatorRecord } from '../shard.ts';
 import type { ConsumerGroup } from './consumer-group.ts';
 import { groupDeletion } from './consumer-group-records.ts';
-import type { CommitInTransaction, MemberClaim } from './group-calls.ts';
+import type { CommitInTransaction, ClaimedMembership } from './group-calls.ts';
 import { unknownMember } from './heartbeat-checks.ts';
 
 /** Returns why the caller may not commit an offset for the partition, or undefined if it may. */
@@ -11,13 +11,13 @@ export type CommitCheck = (topicId: string, partition: number) => string | undef
 
 export interface OffsetRules {
   /** Throws if the caller may not commit at all. */
-  checkCommit(claim: MemberClaim & Partial<CommitInTransaction>): CommitCheck;
+  checkCommit(claim: ClaimedMembership & Partial<CommitInTransaction>): CommitCheck;
   /** Throws if an offset fetch claims to come from a group member, but that membership is not valid. */
-  checkFetch(claim: MemberClaim): void;
+  checkFetch(claim: ClaimedMembership): void;
   /** Throws if no offsets may be deleted now. */
   checkDelete(): void;
   /** Whether the group subscribes to the topic. If so, its offsets there cannot be deleted, and do not expire. */
-  reads(topic: string): boolean;
+  subscribesTo(topic: string): boolean;
   /** Returns the time at which the group stopped reading the partition, or 0 if that is unknown. */
   stoppedMs(topicId: string, partition: number): number;
   deletion(): readonly CoordinatorRecord[];
@@ -26,14 +26,14 @@ export interface OffsetRules {
 const ACCEPT: CommitCheck = () => undefined;
 
 /** The rules for a group that only stores offsets and never had members. */
-export const OFFSETS_ONLY: OffsetRules = {
+export const OFFSETS_ONLY_RULES: OffsetRules = {
   checkCommit: ({ group, memberEpoch }) => {
     if (memberEpoch < 0) return ACCEPT;
     throw new ApiError('GROUP_ID_NOT_FOUND', `group "${group}" has no members`);
   },
   checkFetch: () => undefined,
   checkDelete: () => undefined,
-  reads: () => false,
+  subscribesTo: () => false,
   stoppedMs: () => 0,
   deletion: () => [],
 };
@@ -44,7 +44,7 @@ export const OFFSETS_ONLY: OffsetRules = {
  */
 export function consumerOffsetRules(group: ConsumerGroup): OffsetRules {
   let read: ReadonlySet<string> | undefined;
-  const memberOf = ({ memberId }: MemberClaim): ReturnType<typeof group.members.get> => {
+  const memberOf = ({ memberId }: ClaimedMembership): ReturnType<typeof group.members.get> => {
     const member = group.members.get(memberId);
     if (member !== undefined) return member;
     if (memberId !== '') throw unknownMember(group.id, memberId);
@@ -54,7 +54,7 @@ export function consumerOffsetRules(group: ConsumerGroup): OffsetRules {
       `group "${group.id}" has ${count} ${count === 1 ? 'member' : 'members'}, and only members can commit; stop them first`,
     );
   };
-  const stale = (claim: MemberClaim, epoch: number): string =>
+  const stale = (claim: ClaimedMembership, epoch: number): string =>
     `member ${claim.memberId} is in epoch ${epoch}, not ${claim.memberEpoch}`;
   return {
     checkCommit: (claim) => {
@@ -83,7 +83,7 @@ export function consumerOffsetRules(group: ConsumerGroup): OffsetRules {
       throw new ApiError(code, stale(claim, epoch));
     },
     checkDelete: () => undefined,
-    reads: (topic) => (read ??= group.subscribedTopics()).has(topic),
+    subscribesTo: (topic) => (read ??= group.subscribedTopics()).has(topic),
     stoppedMs: (topicId, partition) => group.history.lastMove(topicId, partition)?.atMs ?? 0,
     deletion: () => (group.members.size === 0 ? groupDeletion(group) : []),
   };

@@ -7,7 +7,7 @@ export type Partitions = ReadonlyMap<string, ReadonlySet<number>>;
 /** A member's partitions: topic id → partition → the epoch in which it was assigned. No inner map is empty. */
 export type OwnedPartitions = ReadonlyMap<string, ReadonlyMap<number, number>>;
 /** The new owner of each reassigned partition, by topic id. Undefined means that nobody gets it. */
-export type Moves = ReadonlyMap<string, ReadonlyMap<number, string | undefined>>;
+export type NewOwners = ReadonlyMap<string, ReadonlyMap<number, string | undefined>>;
 type AnyPartitions = ReadonlyMap<string, ReadonlySet<number> | ReadonlyMap<number, unknown>>;
 
 export const NO_PARTITIONS: ReadonlyMap<string, never> = new Map<string, never>();

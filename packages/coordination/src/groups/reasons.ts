@@ -1,6 +1,6 @@
 /** Builds the human-readable explanations of why partitions moved. */
-import type { GroupMember, MemberFacts } from './consumer-group.ts';
-import { AWAY_EPOCH } from './consumer-group.ts';
+import type { GroupMember, MemberMetadata } from './consumer-group.ts';
+import { STATIC_LEAVE_EPOCH } from './consumer-group.ts';
 import type { GroupChange } from './group-change.ts';
 import type { Expiry } from './member-sessions.ts';
 import { eachPartition, hasPartition } from './partitions.ts';
@@ -9,16 +9,17 @@ import { eachPartition, hasPartition } from './partitions.ts';
 const REASONS_MAX = 3;
 
 /** Returns the name of a member for messages: its instance id if it is static, else its member id. */
-export const nameOf = (memberId: string, { instanceId }: MemberFacts): string =>
+export const memberLabelOf = (memberId: string, { instanceId }: MemberMetadata): string =>
   instanceId ?? memberId;
 
 export function whyRemoved({ id, facts, assignment }: GroupMember, expiry: Expiry): string {
-  const member = `member ${nameOf(id, facts)}`;
+  const member = `member ${memberLabelOf(id, facts)}`;
   const { cause, afterMs } = expiry;
   if (cause === 'keepsPartitions') return `${member} did not give up partitions for ${afterMs} ms`;
-  if (assignment.epoch === AWAY_EPOCH) return `${member} did not come back for ${afterMs} ms`;
+  if (assignment.epoch === STATIC_LEAVE_EPOCH)
+    return `${member} did not come back for ${afterMs} ms`;
   if (cause === 'silent') return `${member} sent no heartbeat for ${afterMs} ms`;
-  return `the connection of member ${nameOf(id, facts)} ended, and it did not return`;
+  return `the connection of member ${memberLabelOf(id, facts)} ended, and it did not return`;
 }
 
 export function listReasons(reasons: readonly string[]): string {
@@ -50,6 +51,6 @@ export function whyChanged(change: GroupChange, before: GroupMember, after: Grou
 }
 
 /** The reason shown for a partition that has not moved since a protocol change reset the group's history. */
-export const KEPT_ACROSS_PROTOCOLS = 'it already had it when the group changed its protocol';
+export const KEPT_ACROSS_PROTOCOLS_REASON = 'it already had it when the group changed its protocol';
 
-export const ALL_CLASSIC = 'all members use the classic protocol now';
+export const ALL_CLASSIC_REASON = 'all members use the classic protocol now';

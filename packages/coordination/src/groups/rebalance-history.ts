@@ -4,7 +4,7 @@
  */
 import { hasPartition } from './partitions.ts';
 import type { RebalanceDescription } from './group-calls.ts';
-import type { Moves } from './partitions.ts';
+import type { NewOwners } from './partitions.ts';
 
 export const REBALANCES_KEPT = 100;
 
@@ -79,7 +79,7 @@ export class RebalanceHistory {
    * Returns the epochs of the old rebalances that can be dropped from the history. A rebalance is
    * kept if it was the last to move some partition, because it explains who owns that partition.
    */
-  outdatedBy(epoch: number, moved: Moves, topics: { has(topicId: string): boolean }): number[] {
+  outdatedBy(epoch: number, moved: NewOwners, topics: { has(topicId: string): boolean }): number[] {
     if (this.#rebalances.size < REBALANCES_KEPT) return [];
     const needed = new Set<number>();
     for (const [topicId, moves] of this.#lastMoves) {

@@ -5,7 +5,7 @@
 import type { ConsumerGroup } from './consumer-group.ts';
 import type { GroupChange } from './group-change.ts';
 import { eachPartition, hasPartition } from './partitions.ts';
-import type { Moves } from './partitions.ts';
+import type { NewOwners } from './partitions.ts';
 
 interface Move {
   readonly topicId: string;
@@ -26,14 +26,14 @@ interface OpenRebalance {
   readonly moves: Move[];
 }
 
-export class RebalanceWatch {
+export class RebalanceTracker {
   readonly #open = new Map<number, OpenRebalance>();
 
   get isIdle(): boolean {
     return this.#open.size === 0;
   }
 
-  started(change: GroupChange, moved: Moves): void {
+  started(change: GroupChange, moved: NewOwners): void {
     for (const [epoch, { startedMs, moves }] of this.#open) {
       // A partition that the new rebalance moves no longer counts as part of an earlier, unfinished
       // rebalance.
@@ -59,8 +59,8 @@ export class RebalanceWatch {
   }
 
   /** Rebuilds the state of a group's unfinished rebalances after a coordinator failover. */
-  static resume(group: ConsumerGroup): RebalanceWatch {
-    const watch = new RebalanceWatch();
+  static resume(group: ConsumerGroup): RebalanceTracker {
+    const watch = new RebalanceTracker();
     for (const { epoch, tookMs, startedMs, moves } of group.history.latest()) {
       if (tookMs !== undefined) continue;
       const left: Move[] = [];

@@ -1,21 +1,21 @@
 /** Computes a group's new target assignment after its members, their subscriptions or the topics have changed. */
 import { assert } from '@relevo/base/assert';
-import { startsOfAdded } from './added-partitions.ts';
+import { commitsForAddedPartitions } from './added-partitions.ts';
 import type { AddedPartitionsDeps } from './added-partitions.ts';
 import type { AssignorMember } from './assignors/assignor.ts';
 import { ASSIGNORS, DEFAULT_ASSIGNOR } from './assignors/known-assignors.ts';
 import type { GroupMember } from './consumer-group.ts';
 import type { GroupChange } from './group-change.ts';
-import type { Moves, Partitions } from './partitions.ts';
+import type { NewOwners, Partitions } from './partitions.ts';
 import { NO_PARTITIONS, countPartitions } from './partitions.ts';
-import type { RebalanceWatch } from './rebalance-watch.ts';
+import type { RebalanceTracker } from './rebalance-watch.ts';
 import type { CatalogTopic } from './topic-catalog.ts';
 
 export function rebalance(
   change: GroupChange,
   reason: string,
   deps: AddedPartitionsDeps,
-  watch: RebalanceWatch,
+  watch: RebalanceTracker,
 ): void {
   const { topics } = deps;
   const members = inStableOrder(change.members());
@@ -37,7 +37,7 @@ export function rebalance(
   const targets = assign({ members: assignorMembers, topics: read });
   change.epoch++;
   change.targetEpoch = change.epoch;
-  change.topicsHash = hashTopics(read.values(), hiddenTopics(change, read.values()));
+  change.topicsHash = hashTopics(read.values(), unauthorizedTopics(change, read.values()));
 
   const moved = movesTo(targets, change);
   for (const { id } of members) change.setTarget(id, targets.get(id) ?? NO_PARTITIONS);
@@ -58,7 +58,7 @@ export function rebalance(
       ]),
     ),
   });
-  change.offsets.push(...startsOfAdded(change, moved, deps));
+  change.offsets.push(...commitsForAddedPartitions(change, moved, deps));
   watch.started(change, moved);
 }
 
@@ -80,7 +80,7 @@ export function preferredAssignor(members: Iterable<GroupMember>): string {
   return preferred?.[0] ?? DEFAULT_ASSIGNOR;
 }
 
-function movesTo(targets: ReadonlyMap<string, Partitions>, change: GroupChange): Moves {
+function movesTo(targets: ReadonlyMap<string, Partitions>, change: GroupChange): NewOwners {
   const moves = new Map<string, Map<number, string | undefined>>();
   const addMissing = (from: Partitions, to: Partitions, owner: string | undefined): void => {
     for (const [topicId, numbers] of from) {
@@ -103,7 +103,7 @@ function movesTo(targets: ReadonlyMap<string, Partitions>, change: GroupChange):
 }
 
 /** Lists, for each member, the group's topics that match its pattern but that its ACLs do not let it describe. */
-export function hiddenTopics(change: GroupChange, read: Iterable<CatalogTopic>): string[] {
+export function unauthorizedTopics(change: GroupChange, read: Iterable<CatalogTopic>): string[] {
   const names = [...read].map(({ name }) => name).toSorted();
   return [...change.members()].flatMap((member) => {
     const matched = change.pattern(member.facts.subscription.topicPattern);

@@ -39,7 +39,7 @@ export const NEW_ASSIGNMENT: MemberAssignment = {
   revoking: NO_PARTITIONS,
 };
 
-export interface Goal {
+export interface TargetAssignment {
   readonly epoch: number;
   readonly target: Partitions;
   /** The partitions that the member reports as owned, or undefined if its heartbeat omits them. */
@@ -49,14 +49,14 @@ export interface Goal {
 }
 
 /** Moves a member one step towards its target assignment. Returns `current` itself if nothing changes. */
-export function reconcile(current: MemberAssignment, goal: Goal): MemberAssignment {
+export function reconcile(current: MemberAssignment, goal: TargetAssignment): MemberAssignment {
   if (current.state === 'stable' && current.epoch === goal.epoch) return current;
   if (current.state === 'unrevoked' && !hasGivenUp(current.revoking, goal)) return current;
   return step(current, goal);
 }
 
 /** True if the member would get or have to give up partitions with its next heartbeat. */
-export function canProgress(current: MemberAssignment, goal: Goal): boolean {
+export function canProgress(current: MemberAssignment, goal: TargetAssignment): boolean {
   const next = reconcile(current, { ...goal, reported: undefined });
   return next !== current && (next.state === 'unrevoked' || !isSame(current, next));
 }
@@ -66,10 +66,10 @@ const isSame = (a: MemberAssignment, b: MemberAssignment): boolean =>
   countPartitions(a.assigned) === countPartitions(b.assigned) &&
   a.revoking.size === b.revoking.size;
 
-const hasGivenUp = (revoking: OwnedPartitions, goal: Goal): boolean =>
+const hasGivenUp = (revoking: OwnedPartitions, goal: TargetAssignment): boolean =>
   goal.reported !== undefined && areDisjoint(goal.reported, revoking);
 
-function step(current: MemberAssignment, goal: Goal): MemberAssignment {
+function step(current: MemberAssignment, goal: TargetAssignment): MemberAssignment {
   const assigned = new Map<string, Map<number, number>>();
   const revoking = new Map<string, Map<number, number>>();
   for (const [topicId, partitions] of current.assigned) {

@@ -13,7 +13,7 @@ import type { CoordinatorRecord } from '../shard.ts';
 import { recordOf } from '../record-of.ts';
 import type { TopicPartitions } from './group-calls.ts';
 
-export type ShareMemberFacts = ShareGroupMemberMetadataValue;
+export type ShareMemberMetadata = ShareGroupMemberMetadataValue;
 export type ShareAssignment = Omit<ShareGroupCurrentMemberAssignmentValue, 'state'>;
 
 export interface ShareGroup {
@@ -25,7 +25,7 @@ export interface ShareGroup {
   /** The topics for which the share coordinator may have state of the group. */
   topicIds: ReadonlySet<string>;
   /** `members` and `assignments` are keyed by member id, and are always written or deleted together. */
-  readonly members: Map<string, ShareMemberFacts>;
+  readonly members: Map<string, ShareMemberMetadata>;
   readonly assignments: Map<string, ShareAssignment>;
 }
 
@@ -39,7 +39,7 @@ export const shareEpochRecord = (groupId: string, epoch: number): CoordinatorRec
 export const shareMemberRecords = (
   groupId: string,
   memberId: string,
-  member?: ShareMemberFacts & ShareAssignment,
+  member?: ShareMemberMetadata & ShareAssignment,
 ): CoordinatorRecord[] => [
   recordOf(MEMBER, { groupId, memberId }, member),
   recordOf(ASSIGNMENT, { groupId, memberId }, member && { ...member, state: STABLE }),

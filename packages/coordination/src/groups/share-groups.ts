@@ -13,8 +13,8 @@
  */
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { ApiError } from '@relevo/base/errors';
-import { ofType, targetOf } from '../carried/entries.ts';
-import type { Adoption } from '../carried/entries.ts';
+import { ofType, localMirrorOf } from '../carried/entries.ts';
+import type { StateImport } from '../carried/entries.ts';
 import { expiryMsOf } from '../shard.ts';
 import type { CoordinatorRecord, Now, ReplayedAt, Steps } from '../shard.ts';
 import type { GroupSummary, TopicPartitions } from './group-calls.ts';
@@ -44,7 +44,7 @@ import {
   shareMemberRecords,
   shareTopicsRecord,
 } from './share-group.ts';
-import type { ShareAssignment, ShareGroup, ShareMemberFacts } from './share-group.ts';
+import type { ShareAssignment, ShareGroup, ShareMemberMetadata } from './share-group.ts';
 import type { CatalogTopic, TopicCatalog } from './topic-catalog.ts';
 
 const JOIN_EPOCH = 0;
@@ -106,10 +106,10 @@ export class ShareGroups {
   }
 
   /** Creates a share group for each queue mirrored from another cluster, so that it is listed even without members. */
-  *adopt(adoption: Adoption): Steps {
+  *adopt(adoption: StateImport): Steps {
     const read = new Map<string, Set<string>>();
     for (const { group, topicId } of ofType(adoption.entries, 'queue')) {
-      const topic = targetOf(adoption, topicId);
+      const topic = localMirrorOf(adoption, topicId);
       if (topic) read.set(group, (read.get(group) ?? new Set<string>()).add(topic.topicId));
     }
     for (const [id, topicIds] of read) {
@@ -137,7 +137,7 @@ export class ShareGroups {
     const known = group.assignments.get(memberId);
     if (memberEpoch === JOIN_EPOCH) this.#checkJoin(group, request);
     else checkEpoch(known, request);
-    this.#sessions.heard(id, memberId, now.monotonicMs, times.sessionTimeoutMs);
+    this.#sessions.extend(id, memberId, now.monotonicMs, times.sessionTimeoutMs);
     this.#sessions.report(id, memberId, request.report, now.wallMs);
 
     const before = group.members.get(memberId);
@@ -309,7 +309,7 @@ export class ShareGroups {
   }
 
   tick(now: Now): CoordinatorRecord[] {
-    const unlocked = this.#lockEnds.take(now.monotonicMs);
+    const unlocked = this.#lockEnds.takeExpired(now.monotonicMs);
     if (unlocked !== undefined) this.#locks.delete(unlocked);
     const expired = this.#sessions.expired(now.monotonicMs, DELETIONS_MAX);
     const id = expired[0]?.groupId;
@@ -354,7 +354,7 @@ export class ShareGroups {
     for (const { id, members } of this.#groups.values()) {
       const { sessionTimeoutMs } = this.#timesOf(id);
       for (const memberId of members.keys())
-        this.#sessions.heard(id, memberId, monotonicMs, sessionTimeoutMs);
+        this.#sessions.extend(id, memberId, monotonicMs, sessionTimeoutMs);
     }
   }
 }
@@ -369,8 +369,8 @@ function checkEpoch(known: ShareAssignment | undefined, request: ShareHeartbeat)
 
 const factsOf = (
   { rack, caller, topics }: ShareHeartbeat,
-  before: ShareMemberFacts | undefined,
-): ShareMemberFacts => ({
+  before: ShareMemberMetadata | undefined,
+): ShareMemberMetadata => ({
   rackId: rack ?? before?.rackId ?? null,
   clientId: caller.clientId,
   clientHost: caller.host,
@@ -378,7 +378,7 @@ const factsOf = (
     topics === undefined ? (before?.subscribedTopicNames ?? []) : [...new Set(topics)].toSorted(),
 });
 
-const sameFacts = (a: ShareMemberFacts, b: ShareMemberFacts | undefined): boolean =>
+const sameFacts = (a: ShareMemberMetadata, b: ShareMemberMetadata | undefined): boolean =>
   a.rackId === b?.rackId &&
   a.clientId === b.clientId &&
   a.clientHost === b.clientHost &&

@@ -16,7 +16,7 @@ export interface TopicCatalog {
   byId(topicId: string): CatalogTopic | undefined;
   names(): Iterable<string>;
   /** Finds a topic by the name in its offset records. Unlike `find`, it also finds soft-deleted topics. */
-  storedAs(storageName: string): CatalogTopic | undefined;
+  findByStorageName(storageName: string): CatalogTopic | undefined;
   /** Whether the topic is deleted, but can be restored. Its state must be kept, and not shown. */
   isHidden(topicId: string): boolean;
   /** Whether the topic is being mirrored from another cluster, even if that mirror is paused. Default: false. */
@@ -26,7 +26,7 @@ export interface TopicCatalog {
   /** Whether the cluster is at metadata.version 17 or later. Default: false. */
   hasTimelines?(): boolean;
   /** Returns an error if offsets and queue state in the topic may not change now, as during a cluster switchover. */
-  holdOn?(topicId: string, action: string): CallRefusal | undefined;
+  stateChangeRefusal?(topicId: string, action: string): CallRefusal | undefined;
 }
 
 /** Returns the topic name used in offset commit records, or an empty string if the topic does not exist. */
@@ -37,7 +37,7 @@ export function storageNameOf(topics: TopicCatalog, name: string): string {
 
 /** Maps the topic name in an offset record to the name that clients see. Undefined if the topic is deleted. */
 export function liveNameOf(topics: TopicCatalog, storageName: string): string | undefined {
-  const topic = topics.storedAs(storageName);
+  const topic = topics.findByStorageName(storageName);
   return topic === undefined || topics.isHidden(topic.topicId) ? undefined : topic.name;
 }
 

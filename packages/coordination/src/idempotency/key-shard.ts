@@ -5,12 +5,12 @@
 import { utf8Decode, utf8Encode, utf8EncodeShared } from '@relevo/base/bytes';
 import { FutureDates, isFutureDate } from '@relevo/base/future-dates';
 import type { StateSizes } from '@relevo/base/state-budgets';
-import { expiryMsOf, NOTHING } from '../shard.ts';
+import { expiryMsOf, EMPTY_DECISION } from '../shard.ts';
 import type {
   CallId,
   CoordinatorRecord,
   Decision,
-  NewState,
+  CreatedState,
   Now,
   ReplayedAt,
   RequestOf,
@@ -54,14 +54,14 @@ export class KeyShard implements Shard<RequestOf<KeyCalls>, string, never> {
   handle(call: RequestOf<KeyCalls>, to: CallId): KeyDecision {
     const present = this.#entries.get(call.request.key)?.value;
     if (call.kind === 'get' || (present !== undefined && present !== call.request.expected)) {
-      return { ...NOTHING, replies: [{ to, outcome: { response: present ?? '' } }] };
+      return { ...EMPTY_DECISION, replies: [{ to, outcome: { response: present ?? '' } }] };
     }
     const { key, expected, value } = call.request;
     if (expected === undefined && this.#bytes >= this.#options.bytesMax) {
       const message =
         'there is no room for more idempotency keys and record ids: try again later, or change http.idempotency.max.bytes or http.idempotency.retention.ms';
       return {
-        ...NOTHING,
+        ...EMPTY_DECISION,
         replies: [{ to, outcome: { refusal: { code: 'THROTTLED', message } } }],
       };
     }
@@ -73,7 +73,7 @@ export class KeyShard implements Shard<RequestOf<KeyCalls>, string, never> {
     return { idempotency_keys: this.#bytes };
   }
 
-  newState({ kind, request }: RequestOf<KeyCalls>): NewState | undefined {
+  createdState({ kind, request }: RequestOf<KeyCalls>): CreatedState | undefined {
     const isNew =
       kind === 'swap' && request.expected === undefined && !this.#entries.has(request.key);
     return isNew ? { kinds: ['idempotency_keys'], code: 'THROTTLED' } : undefined;
@@ -99,14 +99,14 @@ export class KeyShard implements Shard<RequestOf<KeyCalls>, string, never> {
       if (records.length === EXPIRIES_PER_SWEEP) break;
       const ageMs = Math.max(
         expiryMs - changedMs,
-        this.#futureDates.countedMs(key, changedMs, now),
+        this.#futureDates.elapsedSinceSeenMs(key, changedMs, now),
       );
       if (ageMs >= retentionMs) records.push({ key: utf8Encode(key), value: null });
       // The keys that follow are younger, unless this one's date is wrong.
       else if (!isFutureDate(changedMs, now.wallMs)) break;
     }
     this.#sweepMs = now.monotonicMs + SWEEP_MS;
-    return { ...NOTHING, records };
+    return { ...EMPTY_DECISION, records };
   }
 
   nextDeadlineMs(): number | undefined {
@@ -114,13 +114,13 @@ export class KeyShard implements Shard<RequestOf<KeyCalls>, string, never> {
   }
 
   loaded(): KeyDecision {
-    return NOTHING;
+    return EMPTY_DECISION;
   }
 
   topicsChanged(): KeyDecision {
-    return NOTHING;
+    return EMPTY_DECISION;
   }
 
   /** Does nothing: this coordinator answers every call at once, so it has no waiting calls to drop. */
-  forget(): void {}
+  abandonCall(): void {}
 }

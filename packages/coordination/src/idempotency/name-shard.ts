@@ -5,12 +5,12 @@
  */
 import { utf8Decode, utf8EncodeShared } from '@relevo/base/bytes';
 import type { StateSizes } from '@relevo/base/state-budgets';
-import { NOTHING } from '../shard.ts';
+import { EMPTY_DECISION } from '../shard.ts';
 import type {
   CallId,
   CoordinatorRecord,
   Decision,
-  NewState,
+  CreatedState,
   Now,
   ReplayedAt,
   RequestOf,
@@ -53,11 +53,14 @@ export class NameShard implements Shard<Call, string, StoredNames> {
     if (!isName(call)) return this.#keys.handle(call, to);
     const present = this.#names.get(call.request.key)?.value;
     if (call.kind === 'get' || present !== call.request.expected)
-      return { ...NOTHING, replies: [{ to, outcome: { response: present ?? '' } }] };
+      return { ...EMPTY_DECISION, replies: [{ to, outcome: { response: present ?? '' } }] };
     if (present === undefined && this.#bytes >= this.#options.bytesMax) {
       const message =
         'there is no room for more names of jobs: let the queues catch up, or change share.job.names.max.bytes or share.job.names.retention.ms';
-      return { ...NOTHING, replies: [{ to, outcome: { refusal: { code: FULL, message } } }] };
+      return {
+        ...EMPTY_DECISION,
+        replies: [{ to, outcome: { refusal: { code: FULL, message } } }],
+      };
     }
     const { key, value } = call.request;
     const records = [
@@ -67,7 +70,7 @@ export class NameShard implements Shard<Call, string, StoredNames> {
   }
 
   /** A deposed coordinator could name a job that has been replaced since. */
-  needsLatest(call: Call): boolean {
+  needsFreshState(call: Call): boolean {
     return isName(call);
   }
 
@@ -80,8 +83,8 @@ export class NameShard implements Shard<Call, string, StoredNames> {
     return { ...this.#keys.sizes(), job_names: this.#bytes };
   }
 
-  newState(call: Call): NewState | undefined {
-    if (!isName(call)) return this.#keys.newState(call);
+  createdState(call: Call): CreatedState | undefined {
+    if (!isName(call)) return this.#keys.createdState(call);
     const isNew =
       call.kind === 'swap' &&
       call.request.expected === undefined &&
@@ -103,7 +106,7 @@ export class NameShard implements Shard<Call, string, StoredNames> {
   tick(now: Now): NameDecision {
     if (this.#names.size === 0 || now.monotonicMs < this.#noticeMs) return this.#keys.tick(now);
     this.#noticeMs = now.monotonicMs + this.#options.noticeEveryMs;
-    return { ...NOTHING, notices: [this.#names] };
+    return { ...EMPTY_DECISION, notices: [this.#names] };
   }
 
   nextDeadlineMs(): number | undefined {
@@ -112,15 +115,15 @@ export class NameShard implements Shard<Call, string, StoredNames> {
   }
 
   loaded(): NameDecision {
-    return NOTHING;
+    return EMPTY_DECISION;
   }
 
   topicsChanged(): NameDecision {
-    return NOTHING;
+    return EMPTY_DECISION;
   }
 
   /** Does nothing, because this coordinator answers every call at once. */
-  forget(): void {}
+  abandonCall(): void {}
 }
 
 const isName = ({ request }: Call): boolean => request.key.startsWith(NAME_PREFIX);

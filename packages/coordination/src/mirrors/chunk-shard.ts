@@ -5,7 +5,7 @@
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { MIRROR_STATE_TOPIC } from '@relevo/domain/groups-topic';
-import { NOTHING } from '../shard.ts';
+import { EMPTY_DECISION } from '../shard.ts';
 import type { CallId, CoordinatorRecord, Decision, Now, RequestOf, Shard } from '../shard.ts';
 
 export const CHUNKS_TOPIC: typeof MIRROR_STATE_TOPIC = MIRROR_STATE_TOPIC;
@@ -60,7 +60,7 @@ export class ChunkShard implements Shard<RequestOf<ChunkCalls>, Uint8Array, neve
     const records = obsolete
       .slice(0, DELETIONS_PER_SWEEP)
       .map((key) => ({ key: utf8Encode(key), value: null }));
-    return { ...NOTHING, records };
+    return { ...EMPTY_DECISION, records };
   }
 
   nextDeadlineMs(): number | undefined {
@@ -68,13 +68,13 @@ export class ChunkShard implements Shard<RequestOf<ChunkCalls>, Uint8Array, neve
   }
 
   loaded(): ChunkDecision {
-    return NOTHING;
+    return EMPTY_DECISION;
   }
 
   topicsChanged(): ChunkDecision {
-    return NOTHING;
+    return EMPTY_DECISION;
   }
 
   /** Does nothing: this coordinator answers every call at once, so it has no waiting calls to drop. */
-  forget(): void {}
+  abandonCall(): void {}
 }

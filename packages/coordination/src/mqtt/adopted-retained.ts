@@ -1,8 +1,8 @@
 /** Imports the retained MQTT messages of mirrored topics, or rebuilds them after such a topic is truncated. */
-import { cutsLogs, ofType, splitKey, targetOf } from '../carried/entries.ts';
-import type { AdoptedTopic, Adoption } from '../carried/entries.ts';
+import { truncatesLogs, ofType, splitPartitionKey, localMirrorOf } from '../carried/entries.ts';
+import type { ImportedTopic, StateImport } from '../carried/entries.ts';
 import type { Steps } from '../shard.ts';
-import { movedOffsets, placeOf } from './adopted-sessions.ts';
+import { movedOffsets, localPartitionKey } from './adopted-sessions.ts';
 import { scanStart } from './retained-scan.ts';
 import type { Offsets, RetainedMessage } from './session-calls.ts';
 import type { Table } from './table.ts';
@@ -13,10 +13,11 @@ interface Tables {
   readonly positions: Table<{ offset: number }>;
 }
 
-export function* adoptRetained(adoption: Adoption, tables: Tables): Steps {
+export function* importRetained(adoption: StateImport, tables: Tables): Steps {
   const { messages, topics, positions } = tables;
   const { entries } = adoption;
-  const placement = (sourceId: string): AdoptedTopic | undefined => targetOf(adoption, sourceId);
+  const placement = (sourceId: string): ImportedTopic | undefined =>
+    localMirrorOf(adoption, sourceId);
   const read = ofType(entries, 'position').map(({ rowId, offset }) => [rowId, offset] as const);
   const reached = movedOffsets(Object.fromEntries(read), placement);
   const others = new Map(adoption.topics);
@@ -31,10 +32,10 @@ export function* adoptRetained(adoption: Adoption, tables: Tables): Steps {
   }
   const carried = new Set<string>();
   for (const { rowId: name, ...message } of ofType(entries, 'message')) {
-    const place = placeOf(message.partition, placement);
+    const place = localPartitionKey(message.partition, placement);
     if (place === undefined || message.offset >= place.end) continue;
     const here = messages.rows.get(name);
-    if (here && adoption.isOwnTopic(splitKey(here.partition)[0])) {
+    if (here && adoption.isOwnTopic(splitPartitionKey(here.partition)[0])) {
       adoption.note(
         "these MQTT names keep the retained message of this cluster's own topics",
         name,
@@ -45,7 +46,7 @@ export function* adoptRetained(adoption: Adoption, tables: Tables): Steps {
     yield messages.write(name, { ...message, partition: place.key });
   }
   for (const [name, message] of messages.rows) {
-    const [topicId, partition] = splitKey(message.partition);
+    const [topicId, partition] = splitPartitionKey(message.partition);
     const topic = adoption.topics.get(topicId);
     if (
       topic &&
@@ -56,7 +57,7 @@ export function* adoptRetained(adoption: Adoption, tables: Tables): Steps {
   }
   // Scan the truncated log for retained messages again. If the newest retained message of an MQTT
   // topic was truncated away, the one before it must take its place.
-  for (const topic of cutsLogs(adoption) ? others.values() : []) {
+  for (const topic of truncatesLogs(adoption) ? others.values() : []) {
     const origins = topics.rows.get(topic.topicId)?.ends;
     if (origins === undefined) continue;
     const ends = movedOffsets(origins, () => topic);
@@ -69,5 +70,5 @@ export function* adoptRetained(adoption: Adoption, tables: Tables): Steps {
   }
 }
 
-const keysOf = ({ topicId, partitionCount }: AdoptedTopic): string[] =>
+const keysOf = ({ topicId, partitionCount }: ImportedTopic): string[] =>
   Array.from({ length: partitionCount }, (_, partition) => `${topicId}/${partition}`);

@@ -3,8 +3,8 @@
  * that it reads fails over. An existing local session with the same client id is kept instead if it
  * connected more recently, or belongs to another user.
  */
-import { cutsLogs, ofType, splitKey } from '../carried/entries.ts';
-import type { AdoptedTopic, Adoption } from '../carried/entries.ts';
+import { truncatesLogs, ofType, splitPartitionKey } from '../carried/entries.ts';
+import type { ImportedTopic, StateImport } from '../carried/entries.ts';
 import type { CoordinatorRecord, Steps } from '../shard.ts';
 import type { Offsets, SessionState, StoredClient } from './session-calls.ts';
 
@@ -25,9 +25,9 @@ interface Sessions {
 }
 
 /** Finds the local topic for a topic id in an imported MQTT session. Without one, its offsets are dropped. */
-type Placement = (topicId: string) => Pick<AdoptedTopic, 'topicId' | 'endOf'> | undefined;
+type Placement = (topicId: string) => Pick<ImportedTopic, 'topicId' | 'endOf'> | undefined;
 
-export function* adoptSessions(adoption: Adoption, sessions: Sessions): Steps {
+export function* importSessions(adoption: StateImport, sessions: Sessions): Steps {
   const { phase, entries, topics, copies, note, wallMs } = adoption;
   const [names, copied] = [namesOf(topics), namesOf(copies)];
   const reads = ({ progress }: SessionState): boolean =>
@@ -72,7 +72,7 @@ export function* adoptSessions(adoption: Adoption, sessions: Sessions): Steps {
     });
   }
   const inPlace: Placement = (topicId) => topics.get(topicId) ?? { topicId, endOf: () => Infinity };
-  for (const id of cutsLogs(adoption) ? others : []) {
+  for (const id of truncatesLogs(adoption) ? others : []) {
     const session = sessions.find(id);
     if (session === undefined || !reads(session)) continue;
     // When this cluster goes back to mirroring the other one, delete the MQTT sessions that read
@@ -83,15 +83,15 @@ export function* adoptSessions(adoption: Adoption, sessions: Sessions): Steps {
   }
 }
 
-export const namesOf = (topics: Adoption['topics']): Set<string> =>
+export const namesOf = (topics: StateImport['topics']): Set<string> =>
   new Set([...topics.values()].map(({ name }) => name));
 
 /** Translates a `TOPIC_ID/PARTITION` key to this cluster's topic id. Also returns that partition's end offset. */
-export function placeOf(
+export function localPartitionKey(
   key: string,
   placement: Placement,
 ): { key: string; end: number } | undefined {
-  const [topicId, partition] = splitKey(key);
+  const [topicId, partition] = splitPartitionKey(key);
   const topic = placement(topicId);
   return topic && { key: `${topic.topicId}/${partition}`, end: topic.endOf(partition) };
 }
@@ -99,7 +99,7 @@ export function placeOf(
 export const movedOffsets = (offsets: Offsets, placement: Placement): Offsets =>
   Object.fromEntries(
     Object.entries(offsets).flatMap(([key, offset]) => {
-      const place = placeOf(key, placement);
+      const place = localPartitionKey(key, placement);
       return place ? [[place.key, Math.min(offset, place.end)]] : [];
     }),
   );
@@ -127,7 +127,7 @@ function moved(
         one.before ? { ...one, before: movedOffsets(one.before, placement) } : one,
       ),
       flights: progress.flights.flatMap((flight) => {
-        const place = placeOf(flight.partition, placement);
+        const place = localPartitionKey(flight.partition, placement);
         return place && flight.offset < place.end ? { ...flight, partition: place.key } : [];
       }),
     },

@@ -11,7 +11,7 @@ interface Host {
   heardMs?: number;
 }
 
-export class Hosts {
+export class ConnectionHosts {
   readonly #hosts = new Map<string, Host>();
 
   changed(client: StoredClient | undefined, before: StoredClient | undefined): void {
@@ -49,7 +49,7 @@ export class Hosts {
   }
 
   /** Returns the MQTT clients of the brokers whose heartbeats have timed out. */
-  lost(nowMs: number): StoredClient[] {
+  clientsOfLostBrokers(nowMs: number): StoredClient[] {
     return [...this.#hosts.values()].flatMap((host) => {
       host.heardMs ??= nowMs;
       return nowMs - host.heardMs > HOST_TIMEOUT_MS ? [...host.clients.values()] : [];

@@ -10,8 +10,8 @@
  */
 import { partitionName } from '@relevo/base/ids';
 import { ofType } from '../carried/entries.ts';
-import type { Adoption } from '../carried/entries.ts';
-import { NOTHING } from '../shard.ts';
+import type { StateImport } from '../carried/entries.ts';
+import { EMPTY_DECISION } from '../shard.ts';
 import type { CallId, CoordinatorRecord, Decision, Now, Reply, Steps } from '../shard.ts';
 import { namesOf } from './adopted-sessions.ts';
 import type { BatchProducer, Lane, OutboxEntry, SessionCalls } from './session-calls.ts';
@@ -63,7 +63,7 @@ export class Outbox {
    * Batches keep their producer id, so a batch that the source did write is recognized as a
    * duplicate.
    */
-  *adopt({ topics, entries }: Adoption): Steps {
+  *importEntries({ topics, entries }: StateImport): Steps {
     const names = namesOf(topics);
     const carried = ofType(entries, 'outbox').sort((a, b) => Number(a.rowId) - Number(b.rowId));
     const batches = new Map(ofType(entries, 'batch').map((one) => [one.rowId, one]));
@@ -81,9 +81,9 @@ export class Outbox {
   }
 
   flush(clientId: string, to: CallId, now: Now): Decision<null, never> {
-    if (!this.has(clientId)) return { ...NOTHING, replies: reply(to, null) };
+    if (!this.has(clientId)) return { ...EMPTY_DECISION, replies: reply(to, null) };
     this.#flushes.add(to, clientId, now);
-    return NOTHING;
+    return EMPTY_DECISION;
   }
 
   nextBatch(
@@ -96,7 +96,7 @@ export class Outbox {
     const finished = waiting.splice(0, present?.count ?? 0);
     if (present !== undefined && (present.id !== written?.id || present.epoch !== written.epoch)) {
       const entries = finished.map(([, entry]) => entry);
-      return { ...NOTHING, replies: reply(to, { producer: present, entries }) };
+      return { ...EMPTY_DECISION, replies: reply(to, { producer: present, entries }) };
     }
     if (isRefused === true) waiting.unshift(...finished.splice(0));
     const entries: OutboxEntry[] = [];

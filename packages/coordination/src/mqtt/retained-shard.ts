@@ -6,10 +6,10 @@
 import { utf8Decode } from '@relevo/base/bytes';
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import type { StateBudgets, StateSizes } from '@relevo/base/state-budgets';
-import { covers } from '@relevo/domain/mqtt-names';
-import { splitKey } from '../carried/entries.ts';
-import type { Adoption } from '../carried/entries.ts';
-import { expiryMsOf, NOTHING } from '../shard.ts';
+import { filterCovers } from '@relevo/domain/mqtt-names';
+import { splitPartitionKey } from '../carried/entries.ts';
+import type { StateImport } from '../carried/entries.ts';
+import { expiryMsOf, EMPTY_DECISION } from '../shard.ts';
 import type {
   CallId,
   CoordinatorRecord,
@@ -20,7 +20,7 @@ import type {
   Shard,
   Steps,
 } from '../shard.ts';
-import { adoptRetained } from './adopted-retained.ts';
+import { importRetained } from './adopted-retained.ts';
 import { scanStart } from './retained-scan.ts';
 import type { Offsets, RetainedMessage, RetainedQuery } from './session-calls.ts';
 import { Table } from './table.ts';
@@ -78,19 +78,19 @@ export interface RetainedPage {
 }
 
 /** The topics to scan for retained messages, and the offset at which each partition's scan resumes (default 0). */
-export interface Followed {
+export interface ScannedTopics {
   readonly topicIds: readonly string[];
   readonly positions: Offsets;
   /** The end offsets that the partitions had when MQTT first used their topics (default 0). */
   readonly origins: Offsets;
 }
 
-type RetainedDecision = Decision<ResponseOf<RetainedCalls>, Followed>;
+type RetainedDecision = Decision<ResponseOf<RetainedCalls>, ScannedTopics>;
 
 export class RetainedShard implements Shard<
   RequestOf<RetainedCalls>,
   ResponseOf<RetainedCalls>,
-  Followed
+  ScannedTopics
 > {
   readonly #messages = new Table<RetainedMessage>('message', (name, message) =>
     this.#changed(name, message),
@@ -120,21 +120,25 @@ export class RetainedShard implements Shard<
       case 'follow':
         return this.#follow(request, to);
       case 'unfollow':
-        return { ...NOTHING, records: this.#unfollow(request.topicId), replies: reply(to, null) };
+        return {
+          ...EMPTY_DECISION,
+          records: this.#unfollow(request.topicId),
+          replies: reply(to, null),
+        };
       case 'index':
         return this.#index(request, to);
       case 'count':
-        return { ...NOTHING, replies: reply(to, this.#messages.rows.size) };
+        return { ...EMPTY_DECISION, replies: reply(to, this.#messages.rows.size) };
       case 'find':
         if (this.#hasReached(request.before))
-          return { ...NOTHING, replies: reply(to, this.#find(request)) };
+          return { ...EMPTY_DECISION, replies: reply(to, this.#find(request)) };
         this.#finds.add(to, request, now);
-        return NOTHING;
+        return EMPTY_DECISION;
     }
   }
 
-  adopt(adoption: Adoption): Steps {
-    return adoptRetained(adoption, {
+  adopt(adoption: StateImport): Steps {
+    return importRetained(adoption, {
       messages: this.#messages,
       topics: this.#topics,
       positions: this.#stored,
@@ -148,7 +152,7 @@ export class RetainedShard implements Shard<
         : this.#stored.write(partition, { offset }),
     );
     for (let count = 0; count < DELETIONS_MAX; count++) {
-      const name = this.#expiries.take(expiryMsOf(now));
+      const name = this.#expiries.takeExpired(expiryMsOf(now));
       if (name === undefined) {
         this.#tickMs = now.monotonicMs + TICK_MS;
         break;
@@ -185,21 +189,21 @@ export class RetainedShard implements Shard<
 
   loaded(): RetainedDecision {
     this.#names = [...this.#messages.rows.keys()].toSorted();
-    return NOTHING;
+    return EMPTY_DECISION;
   }
 
   topicsChanged(): RetainedDecision {
-    return NOTHING;
+    return EMPTY_DECISION;
   }
 
-  forget(call: CallId): void {
+  abandonCall(call: CallId): void {
     this.#finds.forget(call);
   }
 
   #follow({ topicId, ends }: RetainedCalls['follow'][0], to: CallId): RetainedDecision {
     const known = this.#topics.rows.get(topicId);
     if (known !== undefined || ends === undefined)
-      return { ...NOTHING, replies: reply(to, known?.ends ?? null) };
+      return { ...EMPTY_DECISION, replies: reply(to, known?.ends ?? null) };
     const starts = Object.entries(ends).map(([key, end]) => [key, scanStart(end)] as const);
     const positions = starts.flatMap(([key, offset]) => this.#stored.write(key, { offset }));
     return {
@@ -227,7 +231,7 @@ export class RetainedShard implements Shard<
   ): RetainedDecision {
     if (from !== (this.#positions.get(partition) ?? 0)) {
       const refusal = { code: 'NOT_COORDINATOR', message: 'the position has changed' } as const;
-      return { ...NOTHING, replies: [{ to, outcome: { refusal } }] };
+      return { ...EMPTY_DECISION, replies: [{ to, outcome: { refusal } }] };
     }
     const dropped: string[] = [];
     let addedBytes = 0;
@@ -239,14 +243,14 @@ export class RetainedShard implements Shard<
       const isElsewhere =
         present !== undefined &&
         present.partition !== partition &&
-        liveTopics.has(splitKey(present.partition)[0]);
+        liveTopics.has(splitPartitionKey(present.partition)[0]);
       if (isBeforeOrigin && isElsewhere && present.timestampMs >= (message?.timestampMs ?? 0))
         return [];
       const size = message?.bytes.length ?? 0;
       const growth = size - (present?.bytes.length ?? 0);
       const isNew = message !== undefined && present === undefined;
       if (isNew) addedBytes += NEW_NAME_BYTES + name.length;
-      const isRefused = isNew && this.#budgets.refusal('mqtt_retained', addedBytes) !== undefined;
+      const isRefused = isNew && this.#budgets.whyNoRoom('mqtt_retained', addedBytes) !== undefined;
       const fits = !isRefused && growth <= Math.max(0, room) && size <= MESSAGE_BYTES_MAX;
       if (fits) room -= growth;
       else dropped.push(name);
@@ -260,7 +264,7 @@ export class RetainedShard implements Shard<
     const woken = this.#finds.answer(({ before, after }) =>
       this.#hasReached(before, { [partition]: offset }) ? { messages: [], after } : undefined,
     );
-    return { ...NOTHING, records, replies: [...reply(to, dropped), ...woken] };
+    return { ...EMPTY_DECISION, records, replies: [...reply(to, dropped), ...woken] };
   }
 
   #hasReached(wanted: Offsets, moved: Offsets = {}): boolean {
@@ -292,7 +296,11 @@ export class RetainedShard implements Shard<
       const name = names[at];
       if (name?.startsWith(prefix) !== true) return { messages };
       const message = this.#messages.rows.get(name);
-      if (message && message.offset < (before[message.partition] ?? 0) && covers(filter, name)) {
+      if (
+        message &&
+        message.offset < (before[message.partition] ?? 0) &&
+        filterCovers(filter, name)
+      ) {
         messages.push(message);
         room.bytes -= message.bytes.length;
       }

@@ -57,7 +57,7 @@ export interface RetainedQuery {
 }
 
 /** An MQTT delivery that the client has not acknowledged. Only the message's position is stored, not its content. */
-export interface StoredFlight {
+export interface StoredInFlight {
   readonly packetId: number;
   readonly qos: 0 | 1 | 2;
   readonly retain: boolean;
@@ -81,7 +81,7 @@ export interface Progress {
    */
   readonly retained: readonly (Omit<RetainedQuery, 'before'> & { readonly before?: Offsets })[];
   readonly missedRecords: number;
-  readonly flights: readonly StoredFlight[];
+  readonly flights: readonly StoredInFlight[];
   readonly lastPacketId: number;
   /** The packet ids of the device's QoS 2 messages that wait for PUBREL. */
   readonly received: readonly number[];

@@ -10,22 +10,22 @@ import { utf8Decode } from '@relevo/base/bytes';
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import type { StateBudgets, StateSizes } from '@relevo/base/state-budgets';
 import type { MqttClientList, MqttClientQuery } from '@relevo/domain/mqtt-clients';
-import type { Adoption } from '../carried/entries.ts';
-import { expiryMsOf, NOTHING } from '../shard.ts';
+import type { StateImport } from '../carried/entries.ts';
+import { expiryMsOf, EMPTY_DECISION } from '../shard.ts';
 import type {
   CallId,
   CallRefusal,
   CoordinatorRecord,
   Decision,
-  NewState,
+  CreatedState,
   Now,
   RequestOf,
   ResponseOf,
   Shard,
   Steps,
 } from '../shard.ts';
-import { adoptSessions, namesOf } from './adopted-sessions.ts';
-import { Hosts } from './hosts.ts';
+import { importSessions, namesOf } from './adopted-sessions.ts';
+import { ConnectionHosts } from './hosts.ts';
 import { Outbox } from './outbox.ts';
 import type {
   ConnectionId,
@@ -70,7 +70,7 @@ interface Change {
 }
 
 /** Chooses the partition for an MQTT will message. Returns undefined if its user may no longer publish it. */
-export type PlaceWill = (will: Will, client: StoredClient) => number | undefined;
+export type WillPartitioner = (will: Will, client: StoredClient) => number | undefined;
 
 /** Returns the error to answer with if the topic is frozen, so that its sessions may not change. */
 type HoldOn = (topic: string) => CallRefusal | undefined;
@@ -102,13 +102,13 @@ export class SessionShard implements Shard<
     this.#progress,
     this.#outbox,
   ];
-  readonly #hosts = new Hosts();
+  readonly #hosts = new ConnectionHosts();
   /** When each offline client's will or session expiry is due. It is wall-clock time, so that it survives failover. */
   readonly #offline = new DeadlineQueue<string>();
   /** The offline sessions that end by the expiry time; see `isLasting`. */
   readonly #lasting = new DeadlineQueue<string>();
   readonly #ended = new DeadlineQueue<string>();
-  readonly #placeWill: PlaceWill;
+  readonly #placeWill: WillPartitioner;
   readonly #owners: SessionOwners;
   readonly #holdOn: HoldOn | undefined;
   readonly #mappedTopics: readonly string[];
@@ -116,7 +116,7 @@ export class SessionShard implements Shard<
   #tickMs = 0;
 
   constructor(
-    placeWill: PlaceWill,
+    placeWill: WillPartitioner,
     users?: UserCatalog,
     holdOn?: HoldOn,
     mappedTopics: readonly string[] = [],
@@ -195,14 +195,14 @@ export class SessionShard implements Shard<
     }
   }
 
-  *adopt(adoption: Adoption): Steps {
+  *adopt(adoption: StateImport): Steps {
     // When this cluster changes from source to mirror, drop the stored MQTT wills. The devices now
     // use the other cluster, so publishing their wills would wrongly report them as offline.
     const left = adoption.phase === 'rejoining' ? namesOf(adoption.topics) : undefined;
     for (const [id, { topic }] of this.#wills.rows)
       if (left?.has(topic)) yield this.#wills.write(id, undefined);
-    yield* this.#outbox.adopt(adoption);
-    yield* adoptSessions(adoption, {
+    yield* this.#outbox.importEntries(adoption);
+    yield* importSessions(adoption, {
       ids: [...this.#clients.rows.keys()],
       mayReplace: (user, session) => this.#owners.mayReplace(user, session),
       userEpoch: (user) => this.#owners.epochOf(user),
@@ -226,7 +226,7 @@ export class SessionShard implements Shard<
     });
   }
 
-  needsLatest({ kind }: RequestOf<SessionCalls>): boolean {
+  needsFreshState({ kind }: RequestOf<SessionCalls>): boolean {
     return kind !== 'leave' && kind !== 'nextBatch';
   }
 
@@ -244,7 +244,7 @@ export class SessionShard implements Shard<
     return { mqtt_sessions: this.#tables.reduce((sum, { heapBytes }) => sum + heapBytes, 0) };
   }
 
-  newState({ kind, request }: RequestOf<SessionCalls>): NewState | undefined {
+  createdState({ kind, request }: RequestOf<SessionCalls>): CreatedState | undefined {
     if (kind !== 'connect') return undefined;
     const { clientId, expirySeconds } = request.client;
     if ((this.#clients.rows.get(clientId)?.state ?? 'ended') !== 'ended') return undefined;
@@ -258,16 +258,16 @@ export class SessionShard implements Shard<
     for (const table of this.#tables) table.replay(name, value);
   }
 
-  forget(call: CallId): void {
+  abandonCall(call: CallId): void {
     this.#outbox.forget(call);
   }
 
   loaded(): SessionDecision {
-    return NOTHING;
+    return EMPTY_DECISION;
   }
 
   topicsChanged(): SessionDecision {
-    return NOTHING;
+    return EMPTY_DECISION;
   }
 
   get #bytes(): number {
@@ -291,7 +291,7 @@ export class SessionShard implements Shard<
     const exists = left?.state === 'offline' && !isExpired(left, now);
     const isResumed = exists && !request.cleanStart && this.#owners.mayResume(request.client, left);
     const isKept = isResumed && request.client.expirySeconds > 0;
-    const held = exists && this.#ifHeld(this.#topicsThatHold(left, isKept), to);
+    const held = exists && this.#ifHeld(this.#topicDependencies(left, isKept), to);
     if (held) return held;
     const client: StoredClient = {
       ...request.client,
@@ -315,7 +315,7 @@ export class SessionShard implements Shard<
    * them is frozen for a switch to another cluster, because that cluster's copy would miss the
    * change.
    */
-  #topicsThatHold(client: StoredClient, isKept = false): readonly string[] {
+  #topicDependencies(client: StoredClient, isKept = false): readonly string[] {
     if (client.expirySeconds === 0) return [];
     const { subscriptions, progress } = this.#stateOf(client);
     const { topics = [], received = [] } = progress ?? {};
@@ -349,7 +349,7 @@ export class SessionShard implements Shard<
     const client = this.#clients.rows.get(clientId);
     if (client === undefined || client.state === 'ended') return this.#decision(reply(to, true));
     if (!isSameConnection(client.connection, connection)) return this.#decision(reply(to, false));
-    const held = this.#ifHeld(this.#topicsThatHold(client), to);
+    const held = this.#ifHeld(this.#topicDependencies(client), to);
     return held ?? this.#decision(reply(to, true), [this.#leave(client, DELETED, now)]);
   }
 
@@ -357,7 +357,7 @@ export class SessionShard implements Shard<
   #disconnect(client: StoredClient, farewell: Request<'leave'>, now: Now): Change {
     const { sendsWill, expirySeconds = client.expirySeconds } = farewell;
     const hold =
-      expirySeconds < client.expirySeconds && this.#holdOnAny(this.#topicsThatHold(client));
+      expirySeconds < client.expirySeconds && this.#holdOnAny(this.#topicDependencies(client));
     if (!hold) return this.#leave(client, farewell, now);
     const reason = `${farewell.reason}, but its session keeps its expiry: ${hold.message}`;
     return this.#leave(client, { reason, sendsWill }, now);
@@ -391,11 +391,11 @@ export class SessionShard implements Shard<
       sendsWill,
       expirySeconds = client.expirySeconds,
     } = this.#owners.isDeleted(client) ? USER_DELETED : farewell;
-    return this.#age({ ...offline(client, reason, now), expirySeconds }, now, sendsWill);
+    return this.#storeOffline({ ...offline(client, reason, now), expirySeconds }, now, sendsWill);
   }
 
   /** Stores an offline MQTT client. Also publishes its will if that is due, and ends its session if it has expired. */
-  #age(client: StoredClient, now: Now, sendsWill = true): Change {
+  #storeOffline(client: StoredClient, now: Now, sendsWill = true): Change {
     const { clientId } = client;
     const hasEnded = isExpired(client, now);
     const isDue = hasEnded || this.#isWillDue(client, now);
@@ -414,12 +414,12 @@ export class SessionShard implements Shard<
   }
 
   *#dueChanges(now: Now): Generator<Change> {
-    yield* this.#losses(this.#hosts.lost(now.monotonicMs), now);
+    yield* this.#losses(this.#hosts.clientsOfLostBrokers(now.monotonicMs), now);
     const nextDue = (): string | undefined =>
-      this.#offline.take(now.wallMs) ?? this.#lasting.take(expiryMsOf(now));
+      this.#offline.takeExpired(now.wallMs) ?? this.#lasting.takeExpired(expiryMsOf(now));
     for (let id; (id = nextDue()) !== undefined;) {
       const client = this.#clients.rows.get(id);
-      if (client !== undefined) yield this.#age(client, now);
+      if (client !== undefined) yield this.#storeOffline(client, now);
     }
     for (const client of this.#owners.ofDeletedUsers(this.#clients.rows.values()))
       yield this.#leave(client, USER_DELETED, now);
@@ -431,7 +431,7 @@ export class SessionShard implements Shard<
     const endedMax = isTight ? 0 : ENDED_MAX;
     for (
       let id;
-      (id = ended.take(ended.size > endedMax ? Number.MAX_VALUE : now.wallMs)) !== undefined;
+      (id = ended.takeExpired(ended.size > endedMax ? Number.MAX_VALUE : now.wallMs)) !== undefined;
     )
       yield { records: this.#clients.write(id, undefined) };
   }

@@ -1,7 +1,7 @@
 /** The calls to the coordinator of schedules, and who may manage a schedule. */
 import { ANONYMOUS_NAME } from '@relevo/base/rights';
 import type {
-  Declaration,
+  ScheduleDeclaration,
   MissedTicks,
   Owner,
   PendingTick,
@@ -10,12 +10,12 @@ import type {
 } from './stored-schedule.ts';
 
 /** The user who makes a call, and whether that user may delete the schedule's topic. */
-export interface Manager {
+export interface ScheduleCaller {
   readonly owner: Owner;
   readonly mayDeleteTopic: boolean;
 }
 
-export interface ListedSchedule extends Omit<Declaration, 'record'> {
+export interface ListedSchedule extends Omit<ScheduleDeclaration, 'record'> {
   readonly nextMs: number;
   readonly problem: string | undefined;
 }
@@ -33,9 +33,9 @@ export interface ScheduleNotice extends ScheduleId {
 
 export interface ScheduleCalls {
   /** Creates or changes a schedule. Returns the planned time of its first unwritten tick. */
-  declare: [Declaration & Manager, number];
+  declare: [ScheduleDeclaration & ScheduleCaller, number];
   /** Returns whether a schedule was removed. */
-  remove: [ScheduleId & Manager, boolean];
+  remove: [ScheduleId & ScheduleCaller, boolean];
   list: [null, readonly ListedSchedule[]];
   /** Returns the schedule's tick to write now, if there is one. */
   due: [ScheduleId, DueTick | undefined];
@@ -50,5 +50,8 @@ export interface ScheduleCalls {
 }
 
 /** Whether a user may see, change and remove a schedule. One that was declared without a login is anyone's. */
-export const mayManage = ({ owner, mayDeleteTopic }: Manager, { user, epoch }: Owner): boolean =>
+export const mayManage = (
+  { owner, mayDeleteTopic }: ScheduleCaller,
+  { user, epoch }: Owner,
+): boolean =>
   mayDeleteTopic || user === ANONYMOUS_NAME || (user === owner.user && epoch === owner.epoch);

@@ -9,16 +9,16 @@ import { ApiError } from '@relevo/base/errors';
 import { isFutureDate } from '@relevo/base/future-dates';
 import { ANONYMOUS_NAME } from '@relevo/base/rights';
 import type { StateSizes } from '@relevo/base/state-budgets';
-import { MISSED_AFTER_MS, WAITS_FOR_CLOCK } from '@relevo/domain/schedules';
-import { ofType, targetOf } from '../carried/entries.ts';
-import type { Adopter, Adoption } from '../carried/entries.ts';
+import { MISSED_AFTER_MS, WAITS_FOR_CLOCK_PROBLEM } from '@relevo/domain/schedules';
+import { ofType, localMirrorOf } from '../carried/entries.ts';
+import type { StateImporter, StateImport } from '../carried/entries.ts';
 import { Table } from '../mqtt/table.ts';
-import { NOTHING } from '../shard.ts';
+import { EMPTY_DECISION } from '../shard.ts';
 import type {
   CallId,
   CoordinatorRecord,
   Decision,
-  NewState,
+  CreatedState,
   Now,
   RequestOf,
   ResponseOf,
@@ -26,17 +26,22 @@ import type {
   Steps,
 } from '../shard.ts';
 import { mayManage } from './schedule-calls.ts';
-import type { ListedSchedule, Manager, ScheduleCalls, ScheduleNotice } from './schedule-calls.ts';
+import type {
+  ListedSchedule,
+  ScheduleCaller,
+  ScheduleCalls,
+  ScheduleNotice,
+} from './schedule-calls.ts';
 import {
-  begun,
-  declared,
-  dueMs,
+  withPendingTick,
+  applyDeclaration,
+  nextUnwrittenTickMs,
   isSameDeclaration,
   keyOf,
-  missedBefore,
-  nextWantedMs,
+  countMissedTicks,
+  nextTickToWriteMs,
 } from './stored-schedule.ts';
-import type { Declaration, NextTime, StoredSchedule } from './stored-schedule.ts';
+import type { ScheduleDeclaration, NextTime, StoredSchedule } from './stored-schedule.ts';
 
 const SCHEDULES_MAX = 10_000;
 const PER_TOPIC_MAX = 1_000;
@@ -59,7 +64,7 @@ export interface ScheduleShardDeps {
   /** Says why the topic takes no records: it is deleted, frozen or mirrored. */
   readonly topicProblem: (topicId: string) => string | undefined;
   /** Says why the schedule's owner may not write to its topic. */
-  readonly ownerProblem: (schedule: Declaration) => string | undefined;
+  readonly ownerProblem: (schedule: ScheduleDeclaration) => string | undefined;
 }
 
 type Call = RequestOf<ScheduleCalls>;
@@ -71,7 +76,7 @@ type Result = readonly [
   notices?: ScheduleNotice[],
 ];
 
-export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Adopter {
+export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, StateImporter {
   readonly #deps: ScheduleShardDeps;
   /** For each schedule with a tick to write: the monotonic time of its next notice. */
   readonly #noticeMs = new Map<string, number>();
@@ -96,7 +101,7 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Ado
       return { records, replies: [{ to, outcome: { response } }], notices };
     } catch (refusal) {
       if (!(refusal instanceof ApiError)) throw refusal;
-      return { ...NOTHING, replies: [{ to, outcome: { refusal } }] };
+      return { ...EMPTY_DECISION, replies: [{ to, outcome: { refusal } }] };
     }
   }
 
@@ -119,7 +124,7 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Ado
           throw new ApiError('COORDINATOR_LOAD_IN_PROGRESS', 'the schedule has just changed');
         return [
           undefined,
-          table.write(key, begun(row, request.tick, this.#deps.nextTime)),
+          table.write(key, withPendingTick(row, request.tick, this.#deps.nextTime)),
           this.#missed(row, request.tick.plannedMs),
         ];
       case 'finish':
@@ -134,7 +139,7 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Ado
     }
   }
 
-  #declare(request: Declaration & Manager, now: Now): Result {
+  #declare(request: ScheduleDeclaration & ScheduleCaller, now: Now): Result {
     const { checkChangeable, ownerProblem, nextTime } = this.#deps;
     const { topicId, name, timing, catchUp, record, owner } = request;
     const wanted = { topicId, name, timing, catchUp, record, owner };
@@ -145,20 +150,23 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Ado
     else if (isSameDeclaration(before, wanted)) {
       // A repeat changes only the owner, and only if the schedule has none who may write.
       const isFirstLogin = before.owner.user === ANONYMOUS_NAME && owner.user !== ANONYMOUS_NAME;
-      if (!isFirstLogin && ownerProblem(before) === undefined) return [dueMs(before)];
+      if (!isFirstLogin && ownerProblem(before) === undefined) return [nextUnwrittenTickMs(before)];
     } else if (!mayManage(request, before.owner)) {
       const message = `schedule "${name}" belongs to another user: choose another name, or ask for the right "delete" on its topic`;
       throw new ApiError('TOPIC_AUTHORIZATION_FAILED', message);
     }
-    const row = declared(before, wanted, now.wallMs, nextTime);
+    const row = applyDeclaration(before, wanted, now.wallMs, nextTime);
     if (row.earlier.length > EARLIER_TIMINGS_MAX) {
       const message = `schedule "${name}" still owes ticks of ${EARLIER_TIMINGS_MAX} earlier timings: let it catch up, or remove it first`;
       throw new ApiError('POLICY_VIOLATION', message);
     }
     this.#reset(key);
     // A sweep visits every schedule, so it comes early only for a tick.
-    this.#sweepMs = Math.min(this.#sweepMs, now.monotonicMs + dueMs(row) - now.wallMs);
-    return [dueMs(row), this.#table.write(key, row)];
+    this.#sweepMs = Math.min(
+      this.#sweepMs,
+      now.monotonicMs + nextUnwrittenTickMs(row) - now.wallMs,
+    );
+    return [nextUnwrittenTickMs(row), this.#table.write(key, row)];
   }
 
   #checkRoom(topicId: string): void {
@@ -175,8 +183,8 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Ado
   }
 
   #due(row: StoredSchedule, { wallMs, monotonicMs }: Now): Result {
-    if (row.pending !== undefined) return [{ schedule: row, plannedMs: dueMs(row) }];
-    const nextMs = nextWantedMs(row, wallMs, this.#deps.nextTime);
+    if (row.pending !== undefined) return [{ schedule: row, plannedMs: nextUnwrittenTickMs(row) }];
+    const nextMs = nextTickToWriteMs(row, wallMs, this.#deps.nextTime);
     if (nextMs <= wallMs) return [{ schedule: row, plannedMs: nextMs }];
     this.#noticeMs.delete(keyOf(row));
     this.#sweepMs = Math.min(this.#sweepMs, monotonicMs + nextMs - wallMs);
@@ -194,14 +202,14 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Ado
   #missed(row: StoredSchedule, nextMs: number): ScheduleNotice[] {
     if (nextMs <= row.nextMs) return [];
     const { topicId, name } = row;
-    return [{ topicId, name, missed: missedBefore(row, nextMs, this.#deps.nextTime) }];
+    return [{ topicId, name, missed: countMissedTicks(row, nextMs, this.#deps.nextTime) }];
   }
 
   list(): ListedSchedule[] {
     return [...this.#table.rows].map(([key, row]) => {
       const { topicId, name, timing, catchUp, owner } = row;
       const problem = this.#obstacle(row) ?? this.#errors.get(key);
-      return { topicId, name, timing, catchUp, owner, nextMs: dueMs(row), problem };
+      return { topicId, name, timing, catchUp, owner, nextMs: nextUnwrittenTickMs(row), problem };
     });
   }
 
@@ -212,13 +220,13 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Ado
       const { topicId, name } = row;
       // A schedule of an unknown topic gets a notice too, so that the broker can drop it.
       const isOrphan = !this.#deps.isStored(topicId);
-      if (dueMs(row) > wallMs && !isOrphan) {
-        waitMs = Math.min(waitMs, dueMs(row) - wallMs);
+      if (nextUnwrittenTickMs(row) > wallMs && !isOrphan) {
+        waitMs = Math.min(waitMs, nextUnwrittenTickMs(row) - wallMs);
         // No tick is due, so a tick that has failed was written after all, or dropped as missed.
         if (!isFutureDate(row.reachedMs, wallMs)) this.#errors.delete(key);
-        else if (this.#errors.get(key) !== WAITS_FOR_CLOCK) {
-          this.#errors.set(key, WAITS_FOR_CLOCK);
-          notices.push({ topicId, name, waitsUntilMs: dueMs(row) });
+        else if (this.#errors.get(key) !== WAITS_FOR_CLOCK_PROBLEM) {
+          this.#errors.set(key, WAITS_FOR_CLOCK_PROBLEM);
+          notices.push({ topicId, name, waitsUntilMs: nextUnwrittenTickMs(row) });
         }
       } else if (monotonicMs >= (this.#noticeMs.get(key) ?? 0)) {
         this.#noticeMs.set(key, monotonicMs + SWEEP_MS);
@@ -226,16 +234,16 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Ado
       }
     }
     this.#sweepMs = monotonicMs + waitMs;
-    return { ...NOTHING, notices };
+    return { ...EMPTY_DECISION, notices };
   }
 
   /** Gives mirrored topics that are about to become writable the schedules that they have at the source. */
-  *adopt(adoption: Adoption): Steps {
+  *importState(adoption: StateImport): Steps {
     const { phase, topics, entries, note } = adoption;
     if (phase !== 'promoting' && phase !== 'rewinding') return;
     const stale = new Map([...this.#table.rows].filter(([, row]) => topics.has(row.topicId)));
     for (const { type: _, ...source } of ofType(entries, 'schedule')) {
-      const topic = targetOf(adoption, source.topicId);
+      const topic = localMirrorOf(adoption, source.topicId);
       if (topic === undefined) continue;
       const { topicId } = topic;
       const key = keyOf({ ...source, topicId });
@@ -271,7 +279,7 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Ado
     this.#table.replay(utf8Decode(key), value);
   }
 
-  needsLatest(): boolean {
+  needsFreshState(): boolean {
     return true;
   }
 
@@ -279,7 +287,7 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Ado
     return { schedules: this.#table.heapBytes };
   }
 
-  newState({ kind, request }: Call): NewState | undefined {
+  createdState({ kind, request }: Call): CreatedState | undefined {
     if (kind !== 'declare') return undefined;
     const before = this.#table.rows.get(keyOf(request));
     const grows = request.record.length > (before?.record.length ?? 0);
@@ -291,13 +299,13 @@ export class ScheduleShard implements Shard<Call, Response, ScheduleNotice>, Ado
   }
 
   loaded(): ScheduleDecision {
-    return NOTHING;
+    return EMPTY_DECISION;
   }
 
   topicsChanged(): ScheduleDecision {
-    return NOTHING;
+    return EMPTY_DECISION;
   }
 
   /** Does nothing, because this coordinator answers every call at once. */
-  forget(): void {}
+  abandonCall(): void {}
 }

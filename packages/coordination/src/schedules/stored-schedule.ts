@@ -20,7 +20,7 @@ export interface Owner extends Actor {
   readonly epoch: number;
 }
 
-export interface Declaration extends ScheduleId {
+export interface ScheduleDeclaration extends ScheduleId {
   readonly timing: Timing;
   readonly catchUp: CatchUp;
   /** The key, value and headers for each tick, encoded as one string. */
@@ -41,7 +41,7 @@ export interface PendingTick {
 }
 
 /** A row of `__relevo_schedules`. It is stored as JSON, so fields can be added but not changed. */
-export interface StoredSchedule extends Declaration {
+export interface StoredSchedule extends ScheduleDeclaration {
   /** The planned time of the first tick that has not begun. */
   readonly nextMs: number;
   /** The latest time at which a tick was planned and has begun, ticks were dropped, or the timing was set. */
@@ -54,21 +54,22 @@ export interface StoredSchedule extends Declaration {
 export const keyOf = ({ topicId, name }: ScheduleId): string => `${topicId}/${name}`;
 
 /** Returns the schedule that a record key of `__relevo_schedules` names. Undefined for a masked or unknown key. */
-export function idInKey(key: Uint8Array): ScheduleId | undefined {
+export function scheduleIdInKey(key: Uint8Array): ScheduleId | undefined {
   const [table, topicId = '', name = ''] = utf8Decode(key).split('/');
   return table === 'schedule' ? { topicId, name } : undefined;
 }
 
 /** The planned time of the first tick that is not known to be written. */
-export const dueMs = ({ pending, nextMs }: StoredSchedule): number => pending?.plannedMs ?? nextMs;
+export const nextUnwrittenTickMs = ({ pending, nextMs }: StoredSchedule): number =>
+  pending?.plannedMs ?? nextMs;
 
-export const isSameDeclaration = (a: Declaration, b: Declaration): boolean =>
+export const isSameDeclaration = (a: ScheduleDeclaration, b: ScheduleDeclaration): boolean =>
   timingText(a.timing) === timingText(b.timing) && a.catchUp === b.catchUp && a.record === b.record;
 
 /** Creates or changes a schedule. Ticks up to now follow the old timing, and later ones the new. */
-export function declared(
+export function applyDeclaration(
   before: StoredSchedule | undefined,
-  wanted: Declaration,
+  wanted: ScheduleDeclaration,
   nowMs: number,
   nextTime: NextTime,
 ): StoredSchedule {
@@ -85,7 +86,7 @@ export function declared(
 }
 
 /** Marks a tick as pending, and plans the one after it. */
-export function begun(
+export function withPendingTick(
   schedule: StoredSchedule,
   pending: PendingTick,
   nextTime: NextTime,
@@ -98,7 +99,11 @@ export function begun(
 }
 
 /** Returns the planned time of the next tick to write, leaving out the missed ticks that `catchUp` drops. */
-export function nextWantedMs(schedule: StoredSchedule, nowMs: number, nextTime: NextTime): number {
+export function nextTickToWriteMs(
+  schedule: StoredSchedule,
+  nowMs: number,
+  nextTime: NextTime,
+): number {
   const missedUpToMs = Math.floor(nowMs) - MISSED_AFTER_MS - 1;
   if (schedule.catchUp === 'all' || schedule.nextMs > missedUpToMs) return schedule.nextMs;
   if (schedule.catchUp === 'none') return tickAfter(schedule, missedUpToMs, nextTime);
@@ -123,7 +128,7 @@ export interface MissedTicks {
 }
 
 /** Counts the ticks that are dropped if the schedule goes on with the one at `nextMs`. */
-export function missedBefore(
+export function countMissedTicks(
   schedule: StoredSchedule,
   nextMs: number,
   nextTime: NextTime,

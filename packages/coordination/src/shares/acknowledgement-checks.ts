@@ -1,5 +1,9 @@
 /** Validates acknowledgements. All those of a request are checked before any is applied. */
-import { DELAY_MAX_MS, JOB_CANCELLED, JOB_RESULT_BYTES_MAX } from '@relevo/domain/queue-headers';
+import {
+  DELAY_MAX_MS,
+  JOB_CANCELLED_MESSAGE,
+  JOB_RESULT_BYTES_MAX,
+} from '@relevo/domain/queue-headers';
 import type { Acknowledgement, JobClaim } from './share-types.ts';
 import type { UnfinishedJobs } from './unfinished-jobs.ts';
 
@@ -62,7 +66,7 @@ export function whyNotClaimable(
   // The worker repeats a claim that was granted, because it has missed the answer.
   if (holder === member && deliveryCount === attempt && jobs.window.find(offset)?.isClaimed)
     return undefined;
-  if (jobs.isCancelled(offset)) return JOB_CANCELLED;
+  if (jobs.isCancelled(offset)) return JOB_CANCELLED_MESSAGE;
   if (state === 'done' || state === 'failed') return 'the job is already finished';
   if (!jobs.claimants.awaits(member, leaderEpoch))
     return 'the worker has reported too late, or the queue was reset';

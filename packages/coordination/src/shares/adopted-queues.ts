@@ -11,8 +11,8 @@ import {
   shareWriterRecord,
 } from '@relevo/kafka-protocol/gen/record-kinds';
 import { shareSnapshotValue } from '@relevo/kafka-protocol/gen/share-snapshot-value';
-import { MOVED_QUEUES, cutsLogs, ofType, targetOf } from '../carried/entries.ts';
-import type { AdoptedTopic, Adoption, Entry } from '../carried/entries.ts';
+import { MOVED_QUEUES, truncatesLogs, ofType, localMirrorOf } from '../carried/entries.ts';
+import type { ImportedTopic, StateImport, Entry } from '../carried/entries.ts';
 import { recordOf } from '../record-of.ts';
 import type { CoordinatorRecord, Steps } from '../shard.ts';
 import { decodePage, encodeDelays, encodePage } from './delay-page.ts';
@@ -35,14 +35,14 @@ interface Deps {
   readonly newUuid: () => string;
 }
 
-export function* adoptQueues(adoption: Adoption, deps: Deps): Steps {
+export function* importQueues(adoption: StateImport, deps: Deps): Steps {
   const { phase, entries } = adoption;
   const { states } = deps;
   const others = new Set(states.all());
   noteMoved(adoption, others);
   const stores = new Map<string, string>();
   for (const entry of ofType(entries, 'queue')) {
-    const topic = targetOf(adoption, entry.topicId);
+    const topic = localMirrorOf(adoption, entry.topicId);
     if (topic === undefined || entry.partition >= topic.partitionCount) continue;
     const known = states.find({ ...entry, topicId: topic.topicId });
     if (known !== undefined && hasMovedEarly(adoption, entry, known)) continue;
@@ -62,7 +62,7 @@ export function* adoptQueues(adoption: Adoption, deps: Deps): Steps {
   yield* cutOthers(adoption, others, deps);
 }
 
-function noteMoved({ phase, copies, note }: Adoption, states: Iterable<ShareState>): void {
+function noteMoved({ phase, copies, note }: StateImport, states: Iterable<ShareState>): void {
   if (phase === 'mirroring') return;
   const promoted = new Set(
     [...copies.values()].flatMap((one) => (one.isPromoted ? one.topicId : [])),
@@ -72,7 +72,7 @@ function noteMoved({ phase, copies, note }: Adoption, states: Iterable<ShareStat
 
 /** Adjusts the local queues of mirrored topics for which the source cluster has sent no state. */
 function* cutOthers(
-  adoption: Adoption,
+  adoption: StateImport,
   others: Iterable<ShareState>,
   { states, notes, newUuid }: Deps,
 ): Steps {
@@ -90,7 +90,7 @@ function* cutOthers(
         offset,
       );
     const follows = phase === 'rejoining' ? selectsGroup(key.groupId) : writer.writerId === CARRIED;
-    if (follows && cutsLogs(adoption)) {
+    if (follows && truncatesLogs(adoption)) {
       // Reset the queue to just a start offset, which discards its delayed jobs and pending dead
       // letters.
       const start = phase === 'rejoining' ? end : topic.startOf(key.partition);
@@ -103,7 +103,7 @@ function* cutOthers(
         deadLetters: [],
       });
     } else if (follows) yield tombstonesOf(state);
-    else if (cutsLogs(adoption)) {
+    else if (truncatesLogs(adoption)) {
       ends.set(writer.storeId, end);
       yield cutAt(end, { writerId: ZERO_UUID });
       for (const page of [...states.pagesOf(state).numbers()]) {
@@ -126,7 +126,7 @@ function* cutOthers(
  * than import the source cluster's. At a failover, it is kept only if it is ahead of the source.
  */
 function hasMovedEarly(
-  { phase, note }: Adoption,
+  { phase, note }: StateImport,
   { window, group }: Entry<'queue'>,
   known: ShareState,
 ): boolean {
@@ -140,13 +140,13 @@ function hasMovedEarly(
 
 interface Arrival {
   readonly entry: Entry<'queue'>;
-  readonly topic: AdoptedTopic;
+  readonly topic: ImportedTopic;
   readonly known: ShareState | undefined;
   readonly storeId: string;
 }
 
 function queueRecords(
-  adoption: Adoption,
+  adoption: StateImport,
   { entry, topic, known, storeId }: Arrival,
 ): CoordinatorRecord[] {
   const { phase, copies, note, wallMs } = adoption;
@@ -184,7 +184,7 @@ function queueRecords(
 
 /** Returns records that truncate a share partition's state at the offset `end`, and fence its current leader. */
 function rewritten(
-  { wallMs }: Adoption,
+  { wallMs }: StateImport,
   { key, snapshot, writer }: ShareState,
   window: StoredWindow,
   end: number,

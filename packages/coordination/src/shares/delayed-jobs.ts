@@ -99,8 +99,8 @@ export class DelayedJobs {
 
   /** Makes one job due whose back-off is dated in the future, and has been counted out. Returns whether there was one. */
   endFutureBackoff(now: Now): boolean {
-    this.#future.notice(() => this.between(0, Infinity), now);
-    const offset = this.#future.takeOver(now.monotonicMs);
+    this.#future.startCounting(() => this.between(0, Infinity), now);
+    const offset = this.#future.takeExpired(now.monotonicMs);
     if (offset === undefined) return false;
     const [job] = this.between(offset, offset + 1);
     assert(job !== undefined, 'a counted job is delayed', { offset });

@@ -29,13 +29,13 @@ export class FutureBackoffs {
     if (blocksKey(job)) this.#blockers.delete(job.key);
   }
 
-  /** When to call `notice` and `takeOver`, in monotonic time. */
+  /** When to call `startCounting` and `takeExpired`, in monotonic time. */
   nextDeadlineMs(now: Now): number {
     return this.#hasUnnoticed(now) ? now.monotonicMs : (this.#deadlines.nextMs() ?? Infinity);
   }
 
   /** Begins to count the back-offs that are dated in the future. `jobs` yields all delayed jobs. */
-  notice(jobs: () => Iterable<DelayedJob>, now: Now): void {
+  startCounting(jobs: () => Iterable<DelayedJob>, now: Now): void {
     if (!this.#hasUnnoticed(now)) return;
     for (const job of jobs()) {
       const { offset, delayMs = 0 } = job;
@@ -50,8 +50,8 @@ export class FutureBackoffs {
   }
 
   /** Returns the offset of a job whose counted back-off is over. */
-  takeOver(monotonicMs: number): number | undefined {
-    return this.#deadlines.take(monotonicMs);
+  takeExpired(monotonicMs: number): number | undefined {
+    return this.#deadlines.takeExpired(monotonicMs);
   }
 
   #hasUnnoticed({ wallMs }: Now): boolean {

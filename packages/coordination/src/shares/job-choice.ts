@@ -10,7 +10,7 @@ import type { ShareRules } from './share-rules.ts';
 import type { OffsetRange } from './share-types.ts';
 import type { UnfinishedJobs } from './unfinished-jobs.ts';
 
-export interface Demand {
+export interface JobDemand {
   readonly member: string;
   /** The current leader epoch, if the member can present its jobs to the next leader. */
   readonly claimEpoch?: number | undefined;
@@ -21,7 +21,7 @@ export interface Demand {
   readonly highWatermark: number;
 }
 
-export interface Choice {
+export interface JobChoice {
   /** The chosen jobs, in order of offset. */
   readonly ranges: readonly OffsetRange[];
   /** Whether no job is left for any member once the chosen ones are taken. */
@@ -29,12 +29,12 @@ export interface Choice {
 }
 
 /** Each line gets half of the wanted jobs, and what the other leaves. `isDueNext` decides about an odd one. */
-export function choose(
+export function chooseJobs(
   jobs: UnfinishedJobs,
-  demand: Demand,
+  demand: JobDemand,
   rules: ShareRules,
   isDueNext = true,
-): Choice {
+): JobChoice {
   const { window } = jobs;
   const locks = rules.locksMax - window.counts.acquired;
   const wanted = Math.min(demand.maxRecords, locks);

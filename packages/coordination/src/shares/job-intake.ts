@@ -34,14 +34,14 @@ export interface BatchJobs {
 }
 
 /** Whether to read more jobs from the log. `isStarved` means that a member got fewer jobs than it asked for. */
-export function wantsMore(jobs: UnfinishedJobs, isStarved: boolean): boolean {
+export function needsMoreJobs(jobs: UnfinishedJobs, isStarved: boolean): boolean {
   if (roomIn(jobs) < READ_AHEAD_JOBS || jobs.delayed.pageCount >= DELAY_PAGES_MAX) return false;
   const { available, due } = jobs.window.counts;
   return isStarved || available - due < READ_AHEAD_JOBS;
 }
 
 /** Adds the records of the log's next batch to `jobs`. Returns false if a limit was reached before its end. */
-export function scan(
+export function addBatchJobs(
   jobs: UnfinishedJobs,
   batch: BatchJobs,
   rules: ShareRules,
@@ -82,7 +82,7 @@ export function firstUnknownKey({ window }: UnfinishedJobs, rules: ShareRules): 
 }
 
 /** Fills in jobs' missing key hashes from `batch`, which must be the log's next batch at the offset `from`. */
-export function learnKeys({ window }: UnfinishedJobs, from: number, batch: BatchJobs): void {
+export function fillKeyHashes({ window }: UnfinishedJobs, from: number, batch: BatchJobs): void {
   const ranges = window.isolate({ firstOffset: from, lastOffset: batch.nextOffset - 1 });
   for (const offset of ranges.filter(({ key }) => key === UNKNOWN_KEY).flatMap(offsetsOf)) {
     const index = firstIndexWhere(batch.offsets, (each) => each >= offset);
@@ -105,7 +105,7 @@ export function endFutureBackoffs(jobs: UnfinishedJobs, now: Now): void {
 }
 
 /** Makes a limited number of delayed jobs whose time has come available to workers, earliest first. */
-export function admitDue(jobs: UnfinishedJobs, rules: ShareRules, wallMs: number): void {
+export function admitDueJobs(jobs: UnfinishedJobs, rules: ShareRules, wallMs: number): void {
   for (let left = DUE_JOBS_MAX; left > 0 && nextAdmissionMs(jobs, rules) <= wallMs; left--) {
     const job = jobs.delayed.takeDue(wallMs);
     if (job === undefined) return;

@@ -20,21 +20,21 @@
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import type { Random } from '@relevo/base/ports';
-import { ABANDONED, JOB_ERROR_LENGTH_MAX } from '@relevo/domain/queue-headers';
+import { ABANDONED_JOB_ERRORS, JOB_ERROR_LENGTH_MAX } from '@relevo/domain/queue-headers';
 import type { CallRefusal, Now } from '../shard.ts';
 import { whyInvalid, whyNotClaimable, whyNotHeld } from './acknowledgement-checks.ts';
 import { dropCancelled, endCancellation, markCancelled } from './cancelled-jobs.ts';
 import { memberIdOf } from './claimants.ts';
-import { choose } from './job-choice.ts';
-import type { Demand } from './job-choice.ts';
+import { chooseJobs } from './job-choice.ts';
+import type { JobDemand } from './job-choice.ts';
 import {
-  admitDue,
+  admitDueJobs,
   endFutureBackoffs,
   firstUnknownKey,
   nextAdmissionMs,
   postponeBlocked,
-  scan,
-  wantsMore,
+  addBatchJobs,
+  needsMoreJobs,
 } from './job-intake.ts';
 import type { BatchJobs } from './job-intake.ts';
 import type { JobRange } from './job-window.ts';
@@ -62,7 +62,7 @@ const UNLOCKED = {
 } as const;
 
 /** Records that are locked for a member, but not sent yet. Every grant must be passed to `deliver`. */
-export interface Grant {
+export interface LockedRecords {
   readonly id: number;
   readonly ranges: readonly OffsetRange[];
   /** Whether this acquisition must be persisted before the records are sent, so that a new leader knows of it. */
@@ -168,8 +168,11 @@ export class SharePartition {
   // --------------------------------------------------------------------------------------- the log
 
   /** Whether the share partition needs more records from the log, starting at `jobs.endOffset`. */
-  get wantsMore(): boolean {
-    return wantsMore(this.jobs, this.#isExhausted || this.jobs.endOffset < this.#claimedEndOffset);
+  get needsMoreJobs(): boolean {
+    return needsMoreJobs(
+      this.jobs,
+      this.#isExhausted || this.jobs.endOffset < this.#claimedEndOffset,
+    );
   }
 
   /** The first offset whose record key must be read from the log before a key-ordered queue can deliver jobs. */
@@ -180,13 +183,13 @@ export class SharePartition {
   /** Adds the records of the log's next batch as jobs. Returns false if a limit was reached before its end. */
   scan(batch: BatchJobs, now: Now): boolean {
     this.#isExhausted = false;
-    const isComplete = scan(this.jobs, batch, this.#rules, now.wallMs);
+    const isComplete = addBatchJobs(this.jobs, batch, this.#rules, now.wallMs);
     this.#dropCancelled();
     return isComplete;
   }
 
   /** Drops the jobs below the new log start offset, except those that a member has acquired. Returns how many. */
-  logStartsAt(offset: number): number {
+  onLogStartAdvanced(offset: number): number {
     if (offset <= this.#logStartOffset) return 0;
     this.#logStartOffset = offset;
     this.#isExhausted = false;
@@ -200,7 +203,7 @@ export class SharePartition {
   }
 
   /** Drops the jobs in this offset range, because compaction or retention has removed their records. */
-  missing(part: OffsetRange): void {
+  dropCompacted(part: OffsetRange): void {
     for (const range of this.jobs.window.isolate(part)) {
       this.#count('deleted', sizeOf(range));
       this.#finish(range);
@@ -216,13 +219,13 @@ export class SharePartition {
     return hasJobs && !this.jobs.claimants.areAwaited && this.firstUnknownKey === undefined;
   }
 
-  acquire(demand: Demand, now: Now): Grant | undefined {
+  acquire(demand: JobDemand, now: Now): LockedRecords | undefined {
     this.tick(now);
     const { jobs } = this;
     if (!this.mayDeliver) return undefined;
     if (this.#rules.isOrderedByKey) postponeBlocked(jobs);
     const wanted = this.#wasCut ? { ...demand, maxRecords: 1 } : demand;
-    const choice = choose(jobs, wanted, this.#rules, this.#dueLead <= 0);
+    const choice = chooseJobs(jobs, wanted, this.#rules, this.#dueLead <= 0);
     this.#isExhausted = choice.isExhausted;
     if (choice.ranges.length === 0) return undefined;
     this.#wasCut = false;
@@ -255,7 +258,7 @@ export class SharePartition {
   }
 
   /** Marks the grant's records below `endOffset` as sent, and returns them. The rest become available again. */
-  deliver(grant: Grant, endOffset: number, now: Now): AcquiredRange[] {
+  deliver(grant: LockedRecords, endOffset: number, now: Now): AcquiredRange[] {
     const { window } = this.jobs;
     const delivered: AcquiredRange[] = [];
     if (window.find(endOffset)?.grant === grant.id)
@@ -340,7 +343,7 @@ export class SharePartition {
   }
 
   releaseAll(member: string): void {
-    const error = ABANDONED.byWorker;
+    const error = ABANDONED_JOB_ERRORS.byWorker;
     for (const range of this.jobs.window.ranges.filter((each) => each.member === member)) {
       if (range.grant === 0) this.#fail(range, { type: 'abandoned', error });
       else this.#giveBack(range);
@@ -364,7 +367,7 @@ export class SharePartition {
     this.#dropCancelled();
     endFutureBackoffs(this.jobs, now);
     if (nextAdmissionMs(this.jobs, this.#rules) > now.wallMs) return;
-    admitDue(this.jobs, this.#rules, now.wallMs);
+    admitDueJobs(this.jobs, this.#rules, now.wallMs);
     this.#isExhausted = false;
   }
 
@@ -390,7 +393,7 @@ export class SharePartition {
       // A job without a member was acquired under the previous leader, which may never have sent
       // it. So release it without counting a delivery attempt.
       if (range.member === undefined) this.#giveBack(range);
-      else this.#fail(range, { type: 'abandoned', error: ABANDONED.byLock });
+      else this.#fail(range, { type: 'abandoned', error: ABANDONED_JOB_ERRORS.byLock });
     }
   }
 

@@ -9,23 +9,23 @@ import { ZERO_UUID } from '@relevo/base/ids';
 import type { StateBudgets, StateSizes } from '@relevo/base/state-budgets';
 import { shareWriterRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { shareSnapshotValue } from '@relevo/kafka-protocol/gen/share-snapshot-value';
-import type { Adoption } from '../carried/entries.ts';
+import type { StateImport } from '../carried/entries.ts';
 import type { LowestOffset } from '../groups/group-calls.ts';
 import type { CatalogTopic, TopicCatalog } from '../groups/topic-catalog.ts';
 import { recordOf } from '../record-of.ts';
-import { expiryMsOf, NOTHING } from '../shard.ts';
+import { expiryMsOf, EMPTY_DECISION } from '../shard.ts';
 import type {
   CallId,
   CoordinatorRecord,
   Decision,
-  NewState,
+  CreatedState,
   Now,
   RequestOf,
   ResponseOf,
   Shard,
   Steps,
 } from '../shard.ts';
-import { CARRIED, adoptQueues } from './adopted-queues.ts';
+import { CARRIED, importQueues } from './adopted-queues.ts';
 import { JobNotes } from './job-notes.ts';
 import { PermitWaits } from './permit-waits.ts';
 import { PARTITIONS_PER_CALL_MAX } from './share-calls.ts';
@@ -101,23 +101,23 @@ export class ShareShard implements Shard<
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
       const refusal = { code: error.code, message: error.message };
-      return { ...NOTHING, replies: [{ to, outcome: { refusal } }] };
+      return { ...EMPTY_DECISION, replies: [{ to, outcome: { refusal } }] };
     }
   }
 
-  adopt(adoption: Adoption): Steps {
-    return adoptQueues(adoption, { ...this.#deps, states: this.#states, notes: this.#notes });
+  adopt(adoption: StateImport): Steps {
+    return importQueues(adoption, { ...this.#deps, states: this.#states, notes: this.#notes });
   }
 
-  forget(): void {}
+  abandonCall(): void {}
 
   tick(now: Now): ShareDecision {
     if (now.monotonicMs >= this.#permitWaits.nextRewriteMs && now.monotonicMs < this.#sweepMs)
-      return { ...NOTHING, records: this.#permitWaits.rewrite(now.monotonicMs) };
+      return { ...EMPTY_DECISION, records: this.#permitWaits.rewrite(now.monotonicMs) };
     const records: CoordinatorRecord[] = [];
     for (const some of this.#garbage(now)) if (records.push(...some) >= SWEEP_RECORDS_MAX) break;
     this.#sweepMs = now.monotonicMs + (records.length < SWEEP_RECORDS_MAX ? SWEEP_EVERY_MS : 0);
-    return { ...NOTHING, records };
+    return { ...EMPTY_DECISION, records };
   }
 
   nextDeadlineMs(): number {
@@ -126,7 +126,7 @@ export class ShareShard implements Shard<
 
   topicsChanged(): ShareDecision {
     this.#sweepMs = 0;
-    return NOTHING;
+    return EMPTY_DECISION;
   }
 
   sizes(): StateSizes {
@@ -139,7 +139,7 @@ export class ShareShard implements Shard<
     return { queues, job_results: this.#notes.heapBytes };
   }
 
-  newState({ kind, request }: RequestOf<ShareCalls>): NewState | undefined {
+  createdState({ kind, request }: RequestOf<ShareCalls>): CreatedState | undefined {
     if (kind === 'admitCancellation') return { kinds: ['queues'], isGrowth: true };
     if (kind !== 'open' && kind !== 'reset') return undefined;
     if (kind === 'open' && (request.startOffset === undefined || this.#states.find(request)))
@@ -155,7 +155,7 @@ export class ShareShard implements Shard<
 
   loaded(now: Now): ShareDecision {
     this.#permitWaits.loaded(now.monotonicMs);
-    return NOTHING;
+    return EMPTY_DECISION;
   }
 
   #answer({ kind, request }: RequestOf<ShareCalls>, now: Now): Answer {
@@ -311,7 +311,7 @@ export class ShareShard implements Shard<
   }
 
   #checkNotHeld({ topicId }: SharePartitionId, action: string): void {
-    const hold = this.#deps.topics.holdOn?.(topicId, action);
+    const hold = this.#deps.topics.stateChangeRefusal?.(topicId, action);
     if (hold !== undefined) throw new ApiError(hold.code, hold.message);
   }
 

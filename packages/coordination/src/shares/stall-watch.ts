@@ -8,7 +8,7 @@
  */
 import type { Now } from '../shard.ts';
 import { hasFreeJob } from './job-choice.ts';
-import { firstUnknownKey, nextAdmissionMs, wantsMore } from './job-intake.ts';
+import { firstUnknownKey, nextAdmissionMs, needsMoreJobs } from './job-intake.ts';
 import { sizeOf } from './offset-ranges.ts';
 import type { ShareRules } from './share-rules.ts';
 import type { ShareStall } from './share-types.ts';
@@ -31,7 +31,7 @@ export class StallWatch {
   #last: { readonly offset: number; readonly sinceMs: number; readonly seenMs: number } | undefined;
 
   /** Brings `stall` up to date, unless that was done a moment ago. */
-  look(jobs: UnfinishedJobs, rules: ShareRules, { monotonicMs: nowMs, wallMs }: Now): void {
+  refresh(jobs: UnfinishedJobs, rules: ShareRules, { monotonicMs: nowMs, wallMs }: Now): void {
     if (nowMs - this.#lookedMs < LOOK_EVERY_MS) return;
     this.#lookedMs = nowMs;
     this.stall = undefined;
@@ -50,7 +50,7 @@ export class StallWatch {
 /** Whether the leader has no job to hand out, and no room for further ones from the log or for those that are due. */
 function isStarved(jobs: UnfinishedJobs, rules: ShareRules, wallMs: number): boolean {
   const isDueKeptOut = jobs.delayed.nextDueMs <= wallMs && nextAdmissionMs(jobs, rules) > wallMs;
-  if (wantsMore(jobs, true) && !isDueKeptOut) return false;
+  if (needsMoreJobs(jobs, true) && !isDueKeptOut) return false;
   return firstUnknownKey(jobs, rules) === undefined && !hasFreeJob(jobs, rules);
 }
 

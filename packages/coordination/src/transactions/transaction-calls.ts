@@ -15,7 +15,7 @@ interface OfTransaction {
 }
 
 /** The transactional id, producer id and epoch that a request claims to have. */
-export interface ProducerClaim extends OfTransaction, ProducerIdentity {}
+export interface ClaimedProducer extends OfTransaction, ProducerIdentity {}
 
 export interface InitProducer extends OfTransaction {
   readonly timeoutMs: number;
@@ -25,7 +25,7 @@ export interface InitProducer extends OfTransaction {
   readonly spareProducerId: number;
 }
 
-export interface AddPartitions extends ProducerClaim {
+export interface AddPartitions extends ClaimedProducer {
   readonly partitions: readonly { readonly topicId: string; readonly partition: number }[];
   /** If true, nothing is added, and the call fails unless the transaction already has all the partitions. */
   readonly verifyOnly: boolean;
@@ -33,7 +33,7 @@ export interface AddPartitions extends ProducerClaim {
   readonly version: 1 | 2;
 }
 
-export interface EndTransaction extends ProducerClaim {
+export interface EndTransaction extends ClaimedProducer {
   readonly result: TransactionResult;
   readonly version: 1 | 2;
   /** A new producer id to switch to if the producer's epoch has reached its maximum; otherwise -1. */
@@ -50,7 +50,7 @@ export interface TransactionFilter {
   readonly withTopics?: boolean;
 }
 
-export interface TransactionDescription extends ProducerClaim {
+export interface TransactionDescription extends ClaimedProducer {
   readonly state: TransactionState;
   readonly timeoutMs: number;
   readonly startedMs: number;
@@ -66,7 +66,7 @@ export interface TransactionCounts {
 }
 
 /** The coordinator's request that its broker write a transaction's markers. It is repeated until confirmed. */
-export interface MarkerOrder extends ProducerClaim {
+export interface WriteMarkersRequest extends ClaimedProducer {
   /** Identifies this request to write a transaction's markers. Retries have the same id. */
   readonly orderId: number;
   readonly result: TransactionResult;
@@ -92,7 +92,7 @@ export interface TransactionCalls {
   describeTransaction: [OfTransaction, TransactionDescription];
   listTransactions: [TransactionFilter, readonly TransactionDescription[]];
   countTransactions: [undefined, TransactionCounts];
-  markersWritten: [Pick<MarkerOrder, 'transactionalId' | 'orderId'>, undefined];
+  markersWritten: [Pick<WriteMarkersRequest, 'transactionalId' | 'orderId'>, undefined];
 }
 
 export type TransactionRequest = RequestOf<TransactionCalls>;

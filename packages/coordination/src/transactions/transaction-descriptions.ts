@@ -10,7 +10,7 @@ import type { LoggedTransaction, TransactionTable } from './transaction-table.ts
 const LIST_CHARACTERS_MAX = 4_000_000;
 const ENTRY_CHARACTERS = 170;
 
-export function describe(
+export function describeTransaction(
   transactionalId: string,
   known: LoggedTransaction,
 ): TransactionDescription {
@@ -28,7 +28,7 @@ export function describe(
 }
 
 /** Lists the transactions that match the filter. Throws INVALID_REQUEST if there are too many. */
-export function list(
+export function listTransactions(
   table: TransactionTable,
   filter: TransactionFilter,
   wallMs: number,
@@ -47,12 +47,15 @@ export function list(
       const message = `more than ${found.length} transactional ids match: filter them by state, age or producer id`;
       throw new ApiError('INVALID_REQUEST', message);
     }
-    found.push(describe(id, withTopics ? known : { ...known, topics: [] }));
+    found.push(describeTransaction(id, withTopics ? known : { ...known, topics: [] }));
   }
   return found;
 }
 
-export function count({ all, open }: TransactionTable, wallMs: number): TransactionCounts {
+export function countTransactions(
+  { all, open }: TransactionTable,
+  wallMs: number,
+): TransactionCounts {
   let oldestMs = 0;
   for (const known of open.values()) oldestMs = Math.max(oldestMs, ageMs(known, wallMs));
   return { ids: all.size, open: open.size, oldestMs };

@@ -8,26 +8,38 @@
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import { ApiError } from '@relevo/base/errors';
 import type { StateSizes } from '@relevo/base/state-budgets';
-import { expiryMsOf, NOTHING } from '../shard.ts';
-import type { CallId, CoordinatorRecord, Decision, NewState, Now, Reply, Shard } from '../shard.ts';
+import { expiryMsOf, EMPTY_DECISION } from '../shard.ts';
+import type {
+  CallId,
+  CoordinatorRecord,
+  Decision,
+  CreatedState,
+  Now,
+  Reply,
+  Shard,
+} from '../shard.ts';
 import { isOpen, isPrepared, isValidIdentity } from './transaction.ts';
 import type { TopicPartitions, Transaction } from './transaction.ts';
 import { checkTransactionalId } from './transaction-calls.ts';
 import type {
   AddPartitions,
   InitProducer,
-  MarkerOrder,
+  WriteMarkersRequest,
   TransactionDescription,
   TransactionRequest,
   TransactionResponse,
 } from './transaction-calls.ts';
-import { count, describe, list } from './transaction-descriptions.ts';
+import {
+  countTransactions,
+  describeTransaction,
+  listTransactions,
+} from './transaction-descriptions.ts';
 import { TransactionTable } from './transaction-table.ts';
 import {
   abort,
   addPartitions,
   complete,
-  cutOff,
+  fencePermanently,
   endTransaction,
   initProducer,
 } from './transitions.ts';
@@ -66,7 +78,7 @@ export interface TransactionShardDeps {
   readonly mayHaveLostRecords?: (open: Transaction) => boolean;
 }
 
-type Decided = Decision<TransactionResponse, MarkerOrder>;
+type Decided = Decision<TransactionResponse, WriteMarkersRequest>;
 type CallOfId = Exclude<
   TransactionRequest,
   { kind: 'listTransactions' | 'countTransactions' | 'markersWritten' }
@@ -76,7 +88,7 @@ type CallOfId = Exclude<
 class Draft implements Decided {
   readonly records: CoordinatorRecord[] = [];
   readonly replies: Reply<TransactionResponse>[] = [];
-  readonly notices: MarkerOrder[] = [];
+  readonly notices: WriteMarkersRequest[] = [];
   bytes = 0;
 
   write(records: readonly CoordinatorRecord[]): void {
@@ -98,7 +110,7 @@ class Draft implements Decided {
 export class TransactionShard implements Shard<
   TransactionRequest,
   TransactionResponse,
-  MarkerOrder
+  WriteMarkersRequest
 > {
   readonly #settings: TransactionSettings;
   readonly #deps: TransactionShardDeps;
@@ -126,7 +138,7 @@ export class TransactionShard implements Shard<
     return { transactional_ids: this.#table.bytes };
   }
 
-  newState({ kind, request }: TransactionRequest): NewState | undefined {
+  createdState({ kind, request }: TransactionRequest): CreatedState | undefined {
     const isNew = kind === 'initProducer' && !this.#table.all.has(request.transactionalId);
     return isNew ? { kinds: ['transactional_ids'] } : undefined;
   }
@@ -151,10 +163,12 @@ export class TransactionShard implements Shard<
       if (asked.kind === 'listTransactions') {
         draft.reply(
           call,
-          list(this.#table, asked.request, now.wallMs).map((found) => this.#shown(found)),
+          listTransactions(this.#table, asked.request, now.wallMs).map((found) =>
+            this.#shown(found),
+          ),
         );
       } else if (asked.kind === 'countTransactions') {
-        draft.reply(call, count(this.#table, now.wallMs));
+        draft.reply(call, countTransactions(this.#table, now.wallMs));
       } else if (asked.kind === 'markersWritten') {
         draft.reply(call, undefined);
         this.#markersWritten(draft, asked.request.transactionalId, asked.request.orderId, now);
@@ -168,13 +182,13 @@ export class TransactionShard implements Shard<
     return draft;
   }
 
-  forget(call: CallId): void {
+  abandonCall(call: CallId): void {
     this.#waiting.delete(call);
   }
 
   /** Does nothing: transactions keep listing a deleted topic, and the sender of their markers skips it. */
   topicsChanged(): Decided {
-    return NOTHING;
+    return EMPTY_DECISION;
   }
 
   nextDeadlineMs(): number | undefined {
@@ -194,7 +208,7 @@ export class TransactionShard implements Shard<
       act: (id: string, known: Transaction) => void,
     ): void => {
       for (; left > 0 && draft.bytes < TICK_BYTES_MAX; left--) {
-        const id = queue.take(now.monotonicMs);
+        const id = queue.takeExpired(now.monotonicMs);
         if (id === undefined) return;
         const known = this.#table.get(id);
         if (known !== undefined) act(id, known);
@@ -272,14 +286,15 @@ export class TransactionShard implements Shard<
       return addPartitions(known, request, this.#named(request), wallMs);
     if (kind === 'endTransaction') return endTransaction(known, request, wallMs);
     if (kind === 'describeTransaction' || known.state === 'PrepareAbort') {
-      return { next: known, answer: this.#shown(describe(id, known)) };
+      return { next: known, answer: this.#shown(describeTransaction(id, known)) };
     }
     if (known.state !== 'Ongoing') {
       const message = `"${id}" is in state ${known.state}: only a transaction that is Ongoing can be aborted`;
       throw new ApiError('INVALID_TXN_STATE', message);
     }
-    const next = request.isCut === true ? cutOff(known, wallMs) : abort(known, 'operator', wallMs);
-    return { next, answer: this.#shown(describe(id, next)) };
+    const next =
+      request.isCut === true ? fencePermanently(known, wallMs) : abort(known, 'operator', wallMs);
+    return { next, answer: this.#shown(describeTransaction(id, next)) };
   }
 
   #shown(found: TransactionDescription): TransactionDescription {

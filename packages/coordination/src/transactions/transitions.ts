@@ -37,7 +37,7 @@ import type {
   AddPartitions,
   EndTransaction,
   InitProducer,
-  ProducerClaim,
+  ClaimedProducer,
 } from './transaction-calls.ts';
 
 /** Limits of one transaction. They keep its record below 300 KB. */
@@ -133,7 +133,10 @@ export const abort = (known: Transaction, cause: BumpCause, wallMs: number): Tra
  * epoch than the restored state shows. The next producer with this transactional id gets a new
  * producer id.
  */
-export const cutOff = (known: Omit<Transaction, 'former'>, wallMs: number): Transaction => ({
+export const fencePermanently = (
+  known: Omit<Transaction, 'former'>,
+  wallMs: number,
+): Transaction => ({
   ...known,
   state: known.state === 'Ongoing' ? 'PrepareAbort' : known.state,
   producerEpoch: PRODUCER_EPOCH_MAX + 1,
@@ -286,7 +289,10 @@ function notCurrent(known: Transaction, request: AddPartitions | EndTransaction)
   return new ApiError('INVALID_PRODUCER_ID_MAPPING', message);
 }
 
-const fenced = (known: Transaction, { transactionalId, producerEpoch }: ProducerClaim): ApiError =>
+const fenced = (
+  known: Transaction,
+  { transactionalId, producerEpoch }: ClaimedProducer,
+): ApiError =>
   new ApiError(
     'PRODUCER_FENCED',
     known.producerEpoch > PRODUCER_EPOCH_MAX

@@ -2,7 +2,7 @@
 import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import type { CallId, CoordinatorRecord, Now, RequestOf } from '#compiled/shard';
-import { learnKeys } from '#compiled/shares/job-intake';
+import { fillKeyHashes } from '#compiled/shares/job-intake';
 import type { BatchJobs } from '#compiled/shares/job-intake';
 import { NO_KEY } from '#compiled/shares/job-window';
 import { offsetsOf, only } from '#compiled/shares/offset-ranges';
@@ -78,7 +78,7 @@ export class ShareRig {
     for (const page of this.call('pages', { ...this.#writer, fromPage: 0 }))
       this.core.jobs.delayed.load(page);
     this.core.restore(state, { logEndOffset: this.#log.nextOffset, graceMs: 0 }, this.now);
-    if (this.#rules.isOrderedByKey) learnKeys(this.core.jobs, 0, this.#log);
+    if (this.#rules.isOrderedByKey) fillKeyHashes(this.core.jobs, 0, this.#log);
     this.core.scan(this.#log, this.now);
     return this.core;
   }
@@ -89,7 +89,7 @@ export class ShareRig {
   }
 
   take(member: string, maxRecords = 100): number[] {
-    if (this.core.wantsMore) this.core.scan(this.#log, this.now);
+    if (this.core.needsMoreJobs) this.core.scan(this.#log, this.now);
     const grant = this.core.acquire(
       { member, maxRecords, isStrict: true, highWatermark: Infinity },
       this.now,
@@ -157,7 +157,7 @@ export class ShareRig {
     const topics = {
       find,
       byId: find,
-      storedAs: find,
+      findByStorageName: find,
       isHidden: () => false,
       names: () => ['jobs'],
     };

@@ -19,14 +19,14 @@ import type {
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { Caller } from '@relevo/services/core/caller';
-import type { ReadEnd } from '@relevo/services/core/fetches';
+import type { ReadIsolation } from '@relevo/services/core/fetches';
 import { asApiError } from '@relevo/services/relay/plain-consumer';
 import type { NextOffset } from '@relevo/services/relay/records';
-import { EARLIEST, LATEST } from '../log-offsets.ts';
+import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '../log-offsets.ts';
 import { GroupMember } from './group-member.ts';
 import type { GroupMemberDeps } from './group-member.ts';
-import { GroupReader } from './group-reader.ts';
-import type { GroupReaderDeps, Portion } from './group-reader.ts';
+import { GroupPartitionReader } from './group-reader.ts';
+import type { GroupPartitionReaderDeps, RecordChunk } from './group-reader.ts';
 
 const RECORDS_DEFAULT = 500;
 const UNPROCESSED_MAX = 1_000;
@@ -38,7 +38,7 @@ export interface GroupConsumeRequest extends Partial<Subscription> {
   /** The instance id of a static member. Missing or empty for a dynamic member. */
   readonly instanceId?: string;
   /** How far to read. The default is `stable`, which is Kafka's read_committed. */
-  readonly upTo?: ReadEnd;
+  readonly upTo?: ReadIsolation;
   /** Limit for the records in one delivery. Missing or 0 means 500. */
   readonly maxRecords?: number;
   /**
@@ -53,7 +53,7 @@ export interface GroupSink {
    * Sends records of one partition to the client. `delivery` is a sequence number, starting at 1.
    * After a false result (back-pressure), it is not called again until `drained` is called.
    */
-  deliver(records: Portion & { readonly delivery: number; readonly topic: string }): boolean;
+  deliver(records: RecordChunk & { readonly delivery: number; readonly topic: string }): boolean;
   /**
    * Ends the stream; no other call follows. There is no error if the consumer has left after
    * `finish`.
@@ -61,7 +61,7 @@ export interface GroupSink {
   end(error?: ApiError): void;
 }
 
-export interface GroupConsumerDeps extends GroupMemberDeps, GroupReaderDeps {
+export interface GroupConsumerDeps extends GroupMemberDeps, GroupPartitionReaderDeps {
   readonly image: () => ClusterImage;
   readonly freshness: Pick<MetadataFreshness, 'isCurrent'>;
   readonly onClosed: (consumer: GroupConsumer) => void;
@@ -81,7 +81,7 @@ interface Held extends GroupPartition {
   /**
    * The partition's reader. It is undefined until the group's committed offset exists and is known.
    */
-  reader: GroupReader | undefined;
+  reader: GroupPartitionReader | undefined;
   /**
    * The partition is being revoked. It goes to another member as soon as its deliveries are
    * processed and committed.
@@ -96,11 +96,11 @@ export class GroupConsumer {
   readonly #sink: GroupSink;
   readonly #caller: Caller;
   #member: GroupMember;
-  readonly #upTo: ReadEnd;
+  readonly #upTo: ReadIsolation;
   readonly #recordsMax: number;
   readonly #unprocessedMax: number;
   /** The partitions that the member owns, by name. The first entry is read next. */
-  readonly #held = new Map<string, Held>();
+  readonly #owned = new Map<string, Held>();
   /** The deliveries that were sent and are not processed yet, oldest first. */
   #deliveries: Delivery[] = [];
   #lastNumber = 0;
@@ -112,7 +112,7 @@ export class GroupConsumer {
   #isLookingUp = false;
   #isBlocked = false;
   #isFinishing = false;
-  #isOver = false;
+  #isEnded = false;
 
   /** Throws an ApiError if the request is invalid. */
   constructor(
@@ -137,7 +137,7 @@ export class GroupConsumer {
     const { group, instanceId } = this.#request;
     const facts = { group, instanceId: instanceId || undefined, subscription: this.#subscription };
     return new GroupMember(this.#deps, this.#caller, facts, {
-      renewed: () => this.#goOn(),
+      renewed: () => this.#advance(),
       lost: (error) => this.#lost(error),
     });
   }
@@ -185,7 +185,7 @@ export class GroupConsumer {
     const { topicId, topic, partition } = held;
     const name = partitionName(topic, partition);
     // Do not commit for a partition that this member has lost: it may have a new owner by now.
-    if (this.#held.get(name) !== held) return;
+    if (this.#owned.get(name) !== held) return;
     this.#toCommit.set(name, { topicId, topic, partition, ...next, metadata: '' });
   }
 
@@ -208,7 +208,7 @@ export class GroupConsumer {
   /** Stops deliveries, and leaves the group once all that the caller has processed is committed. */
   finish(): void {
     this.#isFinishing = true;
-    this.#goOn();
+    this.#advance();
   }
 
   /**
@@ -216,29 +216,29 @@ export class GroupConsumer {
    * after a grace period, because the caller may still be working on them.
    */
   stop(): void {
-    if (this.#isOver) return;
+    if (this.#isEnded) return;
     this.#close();
-    void this.#commitRest().finally(() => {
+    void this.#commitRemaining().finally(() => {
       if (this.#deliveries.length === 0) void this.#member.leave();
       else this.#member.abandon();
     });
   }
 
-  async #commitRest(): Promise<void> {
+  async #commitRemaining(): Promise<void> {
     const offsets = [...this.#toCommit.values()];
     // If the commit fails, the partition's next owner reads these records again.
     if (offsets.length > 0) await this.#member.commit(offsets).catch(() => undefined);
   }
 
   /** Ends the consumer because this broker stops, and tells the caller to use another broker. */
-  moveAway(): Promise<void> {
+  redirectClient(): Promise<void> {
     const message = 'this broker is stopping: call another one to stay in the group';
     return this.#end(new ApiError('SHUTTING_DOWN', message));
   }
 
-  #goOn(): void {
+  #advance(): void {
     this.#countPartitions();
-    this.#takeSteps();
+    this.#reconcileAssignment();
     void this.#commit();
     void this.#startReaders();
     this.#deliver();
@@ -249,7 +249,7 @@ export class GroupConsumer {
    * as a new member, and the client's stream stays open. Any other error ends the consumer.
    */
   #lost(error: ApiError): void {
-    if (this.#isOver) return;
+    if (this.#isEnded) return;
     if (error.code !== 'FENCED_MEMBER_EPOCH' && error.code !== 'UNKNOWN_MEMBER_ID') {
       void this.#end(error);
       return;
@@ -261,8 +261,8 @@ export class GroupConsumer {
     };
     this.#deps.logger.warn('a caller has lost its partitions, and joins the group again', fields);
     this.#member.abandon();
-    for (const { reader } of this.#held.values()) reader?.stop();
-    this.#held.clear();
+    for (const { reader } of this.#owned.values()) reader?.stop();
+    this.#owned.clear();
     this.#toCommit.clear();
     this.#member = this.#newMember();
     this.#member.start();
@@ -272,37 +272,37 @@ export class GroupConsumer {
    * Gives up and takes partitions to reach the member's assignment. A partition is given up only
    * when its deliveries are processed and committed.
    */
-  #takeSteps(): void {
-    if (this.#isOver) return;
+  #reconcileAssignment(): void {
+    if (this.#isEnded) return;
     const first = this.#member.nextStep();
     for (const { topic, partition } of first?.kind === 'give up' ? first.partitions : []) {
-      const held = defined(this.#held.get(partitionName(topic, partition)), 'an owned partition');
+      const held = defined(this.#owned.get(partitionName(topic, partition)), 'an owned partition');
       held.isLeaving = true;
       held.reader?.stop();
     }
     const partitions: Held[] = [];
-    for (const [name, held] of this.#held) {
+    for (const [name, held] of this.#owned) {
       if (!held.isLeaving || this.#toCommit.has(name)) continue;
       if (this.#deliveries.some((delivery) => delivery.held === held)) continue;
-      this.#held.delete(name);
+      this.#owned.delete(name);
       partitions.push(held);
     }
-    if (partitions.length > 0) this.#member.did({ kind: 'give up', partitions });
+    if (partitions.length > 0) this.#member.completeStep({ kind: 'give up', partitions });
     const next = this.#member.nextStep();
     if (next?.kind !== 'take') return;
     for (const at of next.partitions) {
       const held = { ...at, reader: undefined, isLeaving: false };
-      this.#held.set(partitionName(at.topic, at.partition), held);
+      this.#owned.set(partitionName(at.topic, at.partition), held);
     }
-    this.#member.did(next);
+    this.#member.completeStep(next);
   }
 
   /** Reads new partitions from their committed offsets. If there is none, one is committed first. */
   async #startReaders(): Promise<void> {
-    const fresh = [...this.#held]
+    const fresh = [...this.#owned]
       .filter(([name, held]) => this.#canStart(held) && !this.#toCommit.has(name))
       .map(([, held]) => held);
-    if (fresh.length === 0 || this.#isLookingUp || this.#isOver) return;
+    if (fresh.length === 0 || this.#isLookingUp || this.#isEnded) return;
     this.#isLookingUp = true;
     const member = this.#member;
     try {
@@ -344,7 +344,7 @@ export class GroupConsumer {
     // A partition that was created after this consumer started is read from its beginning.
     const counts = this.#countsAtStart;
     const isNew = counts !== undefined && partition >= (counts.get(topicId) ?? 0);
-    const at = start === 'earliest' || isNew ? EARLIEST : LATEST;
+    const at = start === 'earliest' || isNew ? EARLIEST_TIMESTAMP : LATEST_TIMESTAMP;
     const offset = await this.#deps.offsets.find(topic, partition, at, this.#upTo);
     // Finding the start offset can take seconds. Meanwhile the partition may have gone to another
     // member, whose committed offset must not be overwritten.
@@ -359,15 +359,15 @@ export class GroupConsumer {
    * yet.
    */
   #canStart(held: Held): boolean {
-    const isCurrent = this.#held.get(partitionName(held.topic, held.partition)) === held;
-    return !this.#isOver && isCurrent && !held.isLeaving && held.reader === undefined;
+    const isCurrent = this.#owned.get(partitionName(held.topic, held.partition)) === held;
+    return !this.#isEnded && isCurrent && !held.isLeaving && held.reader === undefined;
   }
 
   #read(held: Held, { offset, leaderEpoch }: CommittedOffset): void {
     if (!this.#canStart(held)) return;
     const { topic, partition } = held;
     const reading = { caller: this.#caller, group: this.#request.group, upTo: this.#upTo };
-    held.reader = new GroupReader(
+    held.reader = new GroupPartitionReader(
       this.#deps,
       { ...reading, topic, partition, offset, leaderEpoch },
       {
@@ -383,7 +383,7 @@ export class GroupConsumer {
 
   /** Sends records, one partition after the other, as long as the caller keeps up. */
   #deliver(): void {
-    while (!this.#isOver && !this.#isFinishing && !this.#isBlocked) {
+    while (!this.#isEnded && !this.#isFinishing && !this.#isBlocked) {
       if (this.#deliveries.length >= this.#unprocessedMax || !this.#member.hasLease) return;
       const next = this.#nextPortion();
       if (next?.held.reader?.hasRecords !== true) this.#resumeReader();
@@ -405,17 +405,17 @@ export class GroupConsumer {
    * its buffer. If all resumed at once, they would evict each other's buffered records.
    */
   #resumeReader(): void {
-    for (const { reader } of this.#held.values()) if (reader?.resume() === true) return;
+    for (const { reader } of this.#owned.values()) if (reader?.resume() === true) return;
   }
 
-  #nextPortion(): { held: Held; portion: Portion } | undefined {
-    for (const [name, held] of this.#held) {
+  #nextPortion(): { held: Held; portion: RecordChunk } | undefined {
+    for (const [name, held] of this.#owned) {
       if (held.isLeaving) continue;
       const portion = held.reader?.take(this.#recordsMax);
       if (portion === undefined) continue;
       // Move this partition to the end of the map, so that partitions are served round-robin.
-      this.#held.delete(name);
-      this.#held.set(name, held);
+      this.#owned.delete(name);
+      this.#owned.set(name, held);
       return { held, portion };
     }
     return undefined;
@@ -426,7 +426,7 @@ export class GroupConsumer {
    * goes into the next one.
    */
   async #commit(): Promise<void> {
-    if (this.#isCommitting || this.#isOver) return;
+    if (this.#isCommitting || this.#isEnded) return;
     this.#isCommitting = true;
     let member = this.#member;
     try {
@@ -439,7 +439,8 @@ export class GroupConsumer {
           const name = partitionName(offset.topic, offset.partition);
           if (this.#toCommit.get(name) === offset) this.#toCommit.delete(name);
         }
-        if ([...this.#held.values()].some(({ isLeaving }) => isLeaving)) this.#takeSteps();
+        if ([...this.#owned.values()].some(({ isLeaving }) => isLeaving))
+          this.#reconcileAssignment();
         // Reading a new partition starts only once its initial offset is committed, which may just
         // have happened. If an offset was refused, wait for the next heartbeat before trying again.
         if (refusals.length === 0) void this.#startReaders();
@@ -451,7 +452,7 @@ export class GroupConsumer {
     } finally {
       this.#isCommitting = false;
     }
-    if (!this.#isFinishing || this.#isOver) return;
+    if (!this.#isFinishing || this.#isEnded) return;
     this.#close();
     await this.#member.leave();
     this.#sink.end();
@@ -473,16 +474,16 @@ export class GroupConsumer {
   }
 
   async #end(error: ApiError): Promise<void> {
-    if (this.#isOver) return;
+    if (this.#isEnded) return;
     this.#close();
     this.#sink.end(error);
     await this.#member.leave();
   }
 
   #close(): void {
-    this.#isOver = true;
+    this.#isEnded = true;
     this.#deps.onClosed(this);
-    for (const { reader } of this.#held.values()) reader?.stop();
+    for (const { reader } of this.#owned.values()) reader?.stop();
   }
 }
 

@@ -2,13 +2,13 @@
  * Runs group consumers on this broker on behalf of clients that receive decoded records instead of
  * batches. Callers are authorized here.
  */
-import type { Component } from '@relevo/node/component';
+import type { NodeComponent } from '@relevo/node/component';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
-import { MEMBER } from '@relevo/node/peers/calls/groups';
-import { oldMemberStream } from '@relevo/node/peers/member-calls';
-import { CLUSTER } from '@relevo/services/core/access';
+import { GROUP_MEMBER_STREAM } from '@relevo/node/peers/calls/groups';
+import { legacyMemberStream } from '@relevo/node/peers/member-calls';
+import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import type { GroupMembers } from '../group-members.ts';
+import type { GroupMemberStreams } from '../group-members.ts';
 import { GroupConsumer } from './group-consumer.ts';
 import type { GroupConsumeRequest, GroupConsumerDeps, GroupSink } from './group-consumer.ts';
 
@@ -20,10 +20,10 @@ const LEAVE_MS = 500;
 
 export interface GroupConsumersDeps extends Omit<GroupConsumerDeps, 'openMember' | 'onClosed'> {
   readonly brokerCalls: BrokerCalls;
-  readonly groupMembers: Pick<GroupMembers, 'open'>;
+  readonly groupMembers: Pick<GroupMemberStreams, 'open'>;
 }
 
-export class GroupConsumers implements Component {
+export class GroupConsumers implements NodeComponent {
   readonly name = 'consumers in groups';
   readonly #deps: GroupConsumerDeps;
   readonly #consumers = new Set<GroupConsumer>();
@@ -33,9 +33,9 @@ export class GroupConsumers implements Component {
     this.#deps = {
       ...deps,
       openMember: brokerCalls.defineStream(
-        MEMBER,
-        (caller: Caller, stream) => groupMembers.open(CLUSTER, stream, caller),
-        oldMemberStream(brokerCalls),
+        GROUP_MEMBER_STREAM,
+        (caller: Caller, stream) => groupMembers.open(INTERNAL_CALLER, stream, caller),
+        legacyMemberStream(brokerCalls),
       ),
       onClosed: (consumer) => this.#consumers.delete(consumer),
     };
@@ -50,7 +50,7 @@ export class GroupConsumers implements Component {
   }
 
   stop(): Promise<void> {
-    const left = Promise.all([...this.#consumers].map((consumer) => consumer.moveAway()));
+    const left = Promise.all([...this.#consumers].map((consumer) => consumer.redirectClient()));
     return new Promise((resolve) => {
       const timer = this.#deps.timers.after(LEAVE_MS, resolve);
       void left.then(() => resolve(timer.cancel()));

@@ -13,24 +13,24 @@ import { MemberState, assignmentOf } from '@relevo/client-core/group/member-stat
 import type {
   GroupPartition,
   Heartbeat,
-  HeartbeatAnswer,
+  HeartbeatResult,
   MemberFacts,
-  Step,
+  RebalanceStep,
 } from '@relevo/client-core/group/member-state';
 import { METADATA_VERSION, OWNERS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
 import type {
   CommittedOffset,
-  MemberClaim,
+  ClaimedMembership,
   OffsetRefusal,
   OffsetToCommit,
 } from '@relevo/coordination/groups/group-calls';
 import type { BrokerStream } from '@relevo/node/peers/broker-calls';
 import type { MemberAnswer, MemberCall } from '@relevo/node/peers/calls/groups';
-import { Link } from '@relevo/node/peers/link';
-import type { Known } from '@relevo/services/core/access';
+import { MultiplexedLink } from '@relevo/node/peers/link';
+import type { TopicLookupDeps } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { asApiError } from '@relevo/services/relay/plain-consumer';
-import { clientOf } from '../group-service.ts';
+import { clientIdentityOf } from '../group-service.ts';
 import type { GroupService } from '../group-service.ts';
 
 /**
@@ -41,7 +41,7 @@ const REBALANCE_TIMEOUT_MS = 300_000;
 /** Timeout for an answer of the coordinator. After it, the member opens a new stream. */
 const ANSWER_MS = 5_000;
 
-export interface GroupMemberDeps extends Known {
+export interface GroupMemberDeps extends TopicLookupDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -63,15 +63,15 @@ export class GroupMember {
   readonly #caller: Caller;
   readonly #events: GroupMemberEvents;
   readonly #state: MemberState;
-  readonly #link: Link<MemberCall, MemberAnswer>;
+  readonly #link: MultiplexedLink<MemberCall, MemberAnswer>;
   /** The coordinator that the member's stream goes to, or undefined if there is no stream. */
   #coordinator: BrokerId | undefined;
   #attempt = 0;
   #timer: TimerHandle | undefined;
   /** Whether a heartbeat is in flight. */
-  #isBeating = false;
+  #isHeartbeatInFlight = false;
   #isDue = false;
-  #isOver = false;
+  #isEnded = false;
 
   constructor(
     deps: GroupMemberDeps,
@@ -85,18 +85,22 @@ export class GroupMember {
     const memberId = `${caller.address}-${uuidFromBytes(deps.random.bytes(16))}`;
     const defaults = { rack: '', assignor: '', rebalanceTimeoutMs: REBALANCE_TIMEOUT_MS };
     this.#state = new MemberState({ ...facts, ...defaults, memberId });
-    this.#link = new Link(deps.timers, (broker, on) => deps.openMember(broker, caller, on), {
-      idOf: ({ correlationId }) => correlationId,
-      onNotice: () => void this.#beat(),
-      onEnd: () => {
-        // The stream to the coordinator has ended, so shorten the time for which this member may
-        // keep reading. The coordinator may have noticed the disconnect much earlier, and may be
-        // about to give the partitions to another member.
-        this.#state.lease.cut();
-        this.#coordinator = undefined;
-        if (!this.#isBeating) this.#beatLater();
+    this.#link = new MultiplexedLink(
+      deps.timers,
+      (broker, on) => deps.openMember(broker, caller, on),
+      {
+        idOf: ({ correlationId }) => correlationId,
+        onNotice: () => void this.#beat(),
+        onEnd: () => {
+          // The stream to the coordinator has ended, so shorten the time for which this member may
+          // keep reading. The coordinator may have noticed the disconnect much earlier, and may be
+          // about to give the partitions to another member.
+          this.#state.lease.shortenAfterDisconnect();
+          this.#coordinator = undefined;
+          if (!this.#isHeartbeatInFlight) this.#scheduleHeartbeat();
+        },
       },
-    });
+    );
   }
 
   start(): void {
@@ -108,16 +112,16 @@ export class GroupMember {
    * recently that it cannot have reassigned the member's partitions.
    */
   get hasLease(): boolean {
-    return !this.#isOver && this.#state.lease.at(this.#deps.clock.monotonicMs()) === 'held';
+    return !this.#isEnded && this.#state.lease.stateAt(this.#deps.clock.monotonicMs()) === 'held';
   }
 
-  nextStep(): Step | undefined {
+  nextStep(): RebalanceStep | undefined {
     return this.#state.nextStep();
   }
 
-  did(step: Step): void {
-    this.#state.did(step);
-    if (this.#state.hasNews) void this.#beat();
+  completeStep(step: RebalanceStep): void {
+    this.#state.completeStep(step);
+    if (this.#state.hasUnreportedChanges) void this.#beat();
   }
 
   /**
@@ -148,8 +152,8 @@ export class GroupMember {
 
   /** Leaves the group, so that the other members get the partitions at once. */
   async leave(): Promise<void> {
-    if (this.#isOver) return;
-    this.#isOver = true;
+    if (this.#isEnded) return;
+    this.#isEnded = true;
     // Errors of the heartbeat that leaves the group are ignored: the coordinator also removes the
     // member shortly after its stream closes.
     if (this.#state.isMember) await this.#heartbeat(this.#state.leave()).catch(() => undefined);
@@ -161,20 +165,20 @@ export class GroupMember {
    * only after a short grace period, in which the client can finish processing its records.
    */
   abandon(): void {
-    this.#isOver = true;
+    this.#isEnded = true;
     this.#timer?.cancel();
     this.#disconnect();
   }
 
-  get #claim(): MemberClaim {
+  get #claim(): ClaimedMembership {
     const { facts, epoch: memberEpoch } = this.#state;
     return { group: facts.group, memberId: facts.memberId, memberEpoch, instanceId: undefined };
   }
 
   async #beat(): Promise<void> {
-    this.#isDue = this.#isBeating;
-    if (this.#isOver || this.#isBeating) return;
-    this.#isBeating = true;
+    this.#isDue = this.#isHeartbeatInFlight;
+    if (this.#isEnded || this.#isHeartbeatInFlight) return;
+    this.#isHeartbeatInFlight = true;
     this.#after(ANSWER_MS, () => undefined);
     try {
       await this.#renew();
@@ -182,8 +186,9 @@ export class GroupMember {
       this.#failed(asApiError(thrown));
       return;
     }
-    if (!this.#isOver) this.#events.renewed();
-    if (!this.#isBeating && (this.#isDue || this.#state.hasNews)) void this.#beat();
+    if (!this.#isEnded) this.#events.renewed();
+    if (!this.#isHeartbeatInFlight && (this.#isDue || this.#state.hasUnreportedChanges))
+      void this.#beat();
   }
 
   async #renew(): Promise<void> {
@@ -191,7 +196,7 @@ export class GroupMember {
     const isFirst = this.#coordinator === undefined;
     if (isFirst) {
       const { brokerId } = await groupService.locate(this.#caller, this.#state.facts.group);
-      if (!this.#isOver) this.#coordinator = brokerId;
+      if (!this.#isEnded) this.#coordinator = brokerId;
     }
     const sentMs = clock.monotonicMs();
     const answer = await this.#heartbeat(this.#state.heartbeat(isFirst));
@@ -199,15 +204,15 @@ export class GroupMember {
     // coordinator may soon reassign the partitions, so the time for which this member may keep
     // reading them must not be extended.
     if (this.#coordinator === undefined) throw this.#unreachable();
-    this.#state.answered(answer, sentMs);
+    this.#state.applyResponse(answer, sentMs);
     this.#caller.allowSilence?.(answer.sessionTimeoutMs);
     this.#attempt = 0;
-    this.#isBeating = false;
+    this.#isHeartbeatInFlight = false;
     const waitMs = Math.max(0, sentMs + answer.heartbeatIntervalMs - clock.monotonicMs());
     this.#after(waitMs, () => void this.#beat());
   }
 
-  async #heartbeat(told: Heartbeat): Promise<HeartbeatAnswer> {
+  async #heartbeat(told: Heartbeat): Promise<HeartbeatResult> {
     const { group, memberId, memberEpoch, rebalanceTimeoutMs, subscription } = told;
     const request = {
       group,
@@ -219,7 +224,7 @@ export class GroupMember {
       rack: undefined,
       assignor: undefined,
       owned: told.owned?.topics,
-      caller: clientOf(this.#caller),
+      caller: clientIdentityOf(this.#caller),
     };
     const answer = await this.#deps.groupService.callWith(
       this.#caller,
@@ -251,12 +256,12 @@ export class GroupMember {
    * means that no coordinator would accept this member.
    */
   #failed(error: ApiError): void {
-    if (this.#isOver) return;
+    if (this.#isEnded) return;
     this.#disconnect();
-    this.#isBeating = false;
+    this.#isHeartbeatInFlight = false;
     // Do not retry DISK_FULL while joining the group: the client would wait without learning why.
     if (error.retriable && (error.code !== 'DISK_FULL' || this.#state.isMember)) {
-      this.#beatLater();
+      this.#scheduleHeartbeat();
       return;
     }
     this.abandon();
@@ -268,7 +273,7 @@ export class GroupMember {
     this.#link.close('the member has left');
   }
 
-  #beatLater(): void {
+  #scheduleHeartbeat(): void {
     const waitMs = backoffMs(FAILOVER_RETRY, this.#attempt++, this.#deps.random);
     this.#after(waitMs, () => void this.#beat());
   }
@@ -278,10 +283,10 @@ export class GroupMember {
    * shows that this process was frozen, and that the member may have lost its partitions.
    */
   #after(waitMs: number, run: () => void): void {
-    if (this.#isOver) return;
+    if (this.#isEnded) return;
     const { clock, timers } = this.#deps;
     const nowMs = clock.monotonicMs();
-    this.#state.lease.awake(nowMs, nowMs + waitMs);
+    this.#state.lease.noteTimerFired(nowMs, nowMs + waitMs);
     this.#timer?.cancel();
     this.#timer = timers.after(waitMs, run);
   }

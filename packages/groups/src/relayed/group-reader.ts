@@ -8,32 +8,32 @@ import { partitionName } from '@relevo/base/ids';
 import type { Clock, Logger, Random, TimerHandle, Timers } from '@relevo/base/ports';
 import { DEFAULT_RETRY, backoffMs } from '@relevo/base/retry';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import type { ReadEnd } from '@relevo/replicas/partition-io';
+import type { ReadIsolation } from '@relevo/replicas/partition-io';
 import type { Caller } from '@relevo/services/core/caller';
-import { LogTruncated } from '@relevo/services/relay/records';
-import type { Consumer, NextOffset } from '@relevo/services/relay/records';
+import { LogTruncatedError } from '@relevo/services/relay/records';
+import type { RelayConsumerHandle, NextOffset } from '@relevo/services/relay/records';
 import type { Relay } from '@relevo/services/relay/relay';
-import { EARLIEST } from '../log-offsets.ts';
-import type { LogOffsets } from '../log-offsets.ts';
+import { EARLIEST_TIMESTAMP } from '../log-offsets.ts';
+import type { LogOffsetLookup } from '../log-offsets.ts';
 
-export interface GroupReaderDeps {
+export interface GroupPartitionReaderDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
   readonly logger: Logger;
-  readonly offsets: Pick<LogOffsets, 'find'>;
+  readonly offsets: Pick<LogOffsetLookup, 'find'>;
   readonly relay: Pick<Relay, 'consume'>;
 }
 
-export interface GroupReaderOptions extends NextOffset {
+export interface GroupPartitionReaderOptions extends NextOffset {
   readonly group: string;
   readonly topic: string;
   readonly partition: number;
   readonly caller: Caller;
-  readonly upTo: ReadEnd;
+  readonly upTo: ReadIsolation;
 }
 
-export interface GroupReaderEvents {
+export interface GroupPartitionReaderEvents {
   /** Called when the reader has new records for `take`, or new offsets for `skip`. */
   ready(): void;
   /** Called if the client is not authorized to read the topic. */
@@ -41,21 +41,21 @@ export interface GroupReaderEvents {
 }
 
 /** Consecutive records of one partition, and any gap that retention has left before them. */
-export interface Portion {
+export interface RecordChunk {
   readonly records: readonly ConsumedRecord[];
   /** If set, retention has deleted the records from this offset up to the first of `records`. */
   readonly missingFrom: number | undefined;
 }
 
-export class GroupReader {
+export class GroupPartitionReader {
   readonly topic: string;
   readonly partition: number;
-  readonly #deps: GroupReaderDeps;
+  readonly #deps: GroupPartitionReaderDeps;
   readonly #group: string;
   readonly #caller: Caller;
-  readonly #upTo: ReadEnd;
-  readonly #events: GroupReaderEvents;
-  #consumer: Consumer | undefined;
+  readonly #upTo: ReadIsolation;
+  readonly #events: GroupPartitionReaderEvents;
+  #consumer: RelayConsumerHandle | undefined;
   #records: readonly ConsumedRecord[] = [];
   #next: NextOffset;
   /** The offset up to which the partition has been fetched, including transaction markers and aborted records. */
@@ -67,7 +67,11 @@ export class GroupReader {
   /** True after this reader's buffer was dropped to free memory. It reads nothing until `resume` is called. */
   #isSuspended = false;
 
-  constructor(deps: GroupReaderDeps, options: GroupReaderOptions, events: GroupReaderEvents) {
+  constructor(
+    deps: GroupPartitionReaderDeps,
+    options: GroupPartitionReaderOptions,
+    events: GroupPartitionReaderEvents,
+  ) {
     this.#deps = deps;
     this.#group = options.group;
     this.#caller = options.caller;
@@ -131,7 +135,7 @@ export class GroupReader {
   /**
    * Removes and returns up to `recordsMax` buffered records, or undefined if there are none yet.
    */
-  take(recordsMax: number): Portion | undefined {
+  take(recordsMax: number): RecordChunk | undefined {
     const records = this.#records.slice(0, recordsMax);
     const last = records.at(-1);
     if (last === undefined) return undefined;
@@ -166,7 +170,7 @@ export class GroupReader {
     const name = partitionName(this.topic, this.partition);
     const group = this.#group;
     try {
-      if (error instanceof LogTruncated) {
+      if (error instanceof LogTruncatedError) {
         const { offset } = error;
         const event = 'records that a group had read were replaced: it reads the new ones';
         this.#deps.logger.warn(event, { group, partition: name, offset });
@@ -179,15 +183,15 @@ export class GroupReader {
         return;
       }
     } catch (thrown) {
-      this.#again(name, thrown);
+      this.#retryLater(name, thrown);
       return;
     }
-    this.#again(name, error);
+    this.#retryLater(name, error);
   }
 
   /** Handles OFFSET_OUT_OF_RANGE, for example after retention deleted unread records: restarts at the log start. */
   async #skipMissing(name: string): Promise<void> {
-    const start = await this.#deps.offsets.find(this.topic, this.partition, EARLIEST);
+    const start = await this.#deps.offsets.find(this.topic, this.partition, EARLIEST_TIMESTAMP);
     if (this.#isStopped) return;
     const { offset } = this.#next;
     const fields = { group: this.#group, partition: name, from: offset, to: start };
@@ -202,7 +206,7 @@ export class GroupReader {
     this.start();
   }
 
-  #again(partition: string, error: unknown): void {
+  #retryLater(partition: string, error: unknown): void {
     if (this.#isStopped) return;
     if (error instanceof ApiError && error.code === 'TOPIC_AUTHORIZATION_FAILED') {
       this.#events.refused(error);

@@ -4,19 +4,19 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { Semaphore } from '@relevo/base/semaphore';
 import type { ThreadClient } from '@relevo/base/thread-usage';
-import { excessIn } from '@relevo/http-api/json-text';
+import { whyJsonTooComplex } from '@relevo/http-api/json-text';
 import { BODIES_BYTES_MAX } from '@relevo/http-api/limits';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import { LIGHT_BYTES_MAX, limitFor } from '@relevo/services/core/producer-gate';
-import { apparentCoding, codingsIn, decompress } from './content-codings.ts';
-import { invalid } from './problems.ts';
+import { LIGHT_PRODUCER_BYTES_MAX, fillLimitFor } from '@relevo/services/core/producer-gate';
+import { sniffContentCoding, parseContentEncoding, decompress } from './content-codings.ts';
+import { invalidRequestError } from './problems.ts';
 import { tooManyLargeRequests } from './uploads.ts';
-import type { Uploads } from './uploads.ts';
+import type { UploadLimiter } from './uploads.ts';
 import { whenClosed } from './when-closed.ts';
 
-export class Bodies {
+export class RequestBodyReader {
   readonly #codecs: CompressionCodecs;
-  readonly #uploads: Uploads;
+  readonly #uploads: UploadLimiter;
   /**
    * Lets only one body be decompressed at a time: the resulting size is not known in advance, and
    * fsyncs need the same thread pool.
@@ -24,7 +24,7 @@ export class Bodies {
   readonly #decompressing = new Semaphore(1);
   #heldBytes = 0;
 
-  constructor(codecs: CompressionCodecs, uploads: Uploads) {
+  constructor(codecs: CompressionCodecs, uploads: UploadLimiter) {
     this.#uploads = uploads;
     this.#codecs = codecs;
   }
@@ -40,7 +40,7 @@ export class Bodies {
     bytesMax: number,
     writer?: ThreadClient,
   ): Promise<Uint8Array> {
-    const codings = codingsIn(request.headers['content-encoding']);
+    const codings = parseContentEncoding(request.headers['content-encoding']);
     let body = await this.#receive(request, response, bytesMax, writer);
     if (codings.length === 0 || body.length === 0) return body;
     const { socket } = request;
@@ -53,7 +53,8 @@ export class Bodies {
     }
     const { length } = body;
     if (socket.destroyed) throw gone();
-    if (this.#heldBytes + length > limitFor(length, BODIES_BYTES_MAX)) throw tooManyLargeRequests();
+    if (this.#heldBytes + length > fillLimitFor(length, BODIES_BYTES_MAX))
+      throw tooManyLargeRequests();
     this.#heldBytes += length;
     whenClosed(response, socket, () => (this.#heldBytes -= length));
     return body;
@@ -86,12 +87,12 @@ export class Bodies {
         chunks.push(chunk);
         bytes += chunk.length;
         this.#heldBytes += chunk.length;
-        const heldMax = limitFor(Number(length ?? bytes), BODIES_BYTES_MAX);
+        const heldMax = fillLimitFor(Number(length ?? bytes), BODIES_BYTES_MAX);
         if (bytes > bytesMax) return refuse(tooLarge());
         if (this.#heldBytes > heldMax) return refuse(tooManyLargeRequests());
-        if (!writer || turn || Number(length ?? bytes) <= LIGHT_BYTES_MAX) return;
+        if (!writer || turn || Number(length ?? bytes) <= LIGHT_PRODUCER_BYTES_MAX) return;
         request.pause();
-        turn = this.#uploads.turn(writer);
+        turn = this.#uploads.awaitTurn(writer);
         turn.then(() => request.resume(), refuse);
       };
       const end = (): void => {
@@ -113,20 +114,20 @@ export class Bodies {
   }
 }
 
-const gone = (): ApiError => invalid('the connection has ended before the body');
+const gone = (): ApiError => invalidRequestError('the connection has ended before the body');
 
 /** The text of JSON or JSON lines: UTF-8, or UTF-16 with a byte order mark, as PowerShell saves it. */
-export function jsonText(body: Uint8Array): string {
+export function decodeJsonText(body: Uint8Array): string {
   let text: string;
   try {
     text = new TextDecoder(charsetOf(body), { fatal: true }).decode(body);
   } catch {
     checkUncompressed(body);
-    throw invalid('the body is not JSON, because it is not UTF-8 text: convert it');
+    throw invalidRequestError('the body is not JSON, because it is not UTF-8 text: convert it');
   }
-  const excess = excessIn(text);
+  const excess = whyJsonTooComplex(text);
   if (excess !== undefined)
-    throw invalid(
+    throw invalidRequestError(
       `the JSON is too large, because ${excess}: send less at a time, or send values as strings`,
     );
   return text;
@@ -134,9 +135,11 @@ export function jsonText(body: Uint8Array): string {
 
 /** Refuses a body that should be text, but is compressed without saying so. */
 export function checkUncompressed(body: Uint8Array): void {
-  const coding = apparentCoding(body);
+  const coding = sniffContentCoding(body);
   if (coding !== undefined)
-    throw invalid(`the body is compressed: send the header "Content-Encoding: ${coding}"`);
+    throw invalidRequestError(
+      `the body is compressed: send the header "Content-Encoding: ${coding}"`,
+    );
 }
 
 export const charsetOf = (body: Uint8Array): string =>
@@ -148,29 +151,29 @@ export const isEmptyBody = (body: Uint8Array): boolean =>
   /^(\{\s*\}|\[\s*\]|null|"")?$/.test(new TextDecoder(charsetOf(body)).decode(body).trim());
 
 /** Refuses a DELETE with a body. No route reads one, and it may be meant to limit what is deleted. */
-export function checkDeletionBody(method: string, body: Uint8Array, advice = ''): void {
+export function checkNoBodyOnDelete(method: string, body: Uint8Array, advice = ''): void {
   if (method === 'DELETE' && !isEmptyBody(body))
-    throw invalid(
+    throw invalidRequestError(
       `nothing was deleted, because the body would be ignored: a DELETE takes its options from the query${advice}`,
     );
 }
 
 /** Parses a body as a JSON object. On failure, `advice` tells the client what to send instead. */
-export function jsonObject(
+export function parseJsonObject(
   text: string,
   advice = 'send a JSON object',
 ): Readonly<Record<string, unknown>> {
-  const parsed = parseBody(text, advice);
+  const parsed = parseJsonBody(text, advice);
   if (typeof parsed === 'object' && parsed !== null && !Array.isArray(parsed))
     return parsed as Record<string, unknown>;
-  throw invalid(`the body is not an object: ${advice}`);
+  throw invalidRequestError(`the body is not an object: ${advice}`);
 }
 
 /** Parses a body as JSON of any kind. An empty body counts as `{}`. */
-export function parseBody(text: string, advice: string): unknown {
+export function parseJsonBody(text: string, advice: string): unknown {
   try {
     return text.trim() === '' ? {} : JSON.parse(text);
   } catch (error) {
-    throw invalid(`the body is not JSON (${messageOf(error)}): ${advice}`);
+    throw invalidRequestError(`the body is not JSON (${messageOf(error)}): ${advice}`);
   }
 }

@@ -3,23 +3,23 @@ import type { IncomingHttpHeaders } from 'node:http';
 import type { Ports } from '@relevo/base/ports';
 import type { GroupServices } from '@relevo/groups/create-group-services';
 import type { CheckedInput, Output, RouteName, Routes } from '@relevo/http-api/api';
-import type { Mirrors } from '@relevo/mirrors/create-mirrors';
+import type { MirrorAdmin } from '@relevo/mirrors/create-mirrors';
 import type { MqttServices } from '@relevo/mqtt/services/create-mqtt';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import type { JobCalls } from '@relevo/queues/names/job-calls';
-import type { NamedSends } from '@relevo/queues/names/named-sends';
-import type { Schedules } from '@relevo/queues/schedules/schedules';
+import type { SingleJobService } from '@relevo/queues/names/job-calls';
+import type { NamedJobSends } from '@relevo/queues/names/named-sends';
+import type { ScheduleService } from '@relevo/queues/schedules/schedules';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { Caller } from '@relevo/services/core/caller';
 import type { ClusterServices } from '@relevo/services/core/cluster-services';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
-import type { Reservation } from '@relevo/services/core/memory-pool';
-import type { Produces } from '@relevo/services/core/produces';
+import type { MemoryReservation } from '@relevo/services/core/memory-pool';
+import type { ProduceRequestHandler } from '@relevo/services/core/produces';
 import type { Relay } from '@relevo/services/relay/relay';
 import type { SchemaServices } from '@relevo/services/schemas/create-schemas';
 import type { SecurityServices } from '@relevo/services/security/create-security';
-import type { Applicant } from '@relevo/services/security/logins';
+import type { UnauthenticatedClient } from '@relevo/services/security/logins';
 import type { Login } from '@relevo/services/security/sessions';
 import type { TransactionAdmin } from '@relevo/transactions/services/transaction-admin';
 import type { InspectionServices } from '../inspection/create-inspection.ts';
@@ -38,19 +38,19 @@ export interface HttpDoorDeps
   readonly config: NodeConfig;
   readonly codecs: CompressionCodecs;
   readonly relay: Relay;
-  readonly produces: Pick<Produces, 'pool'>;
-  readonly mirrors: Mirrors;
+  readonly produces: Pick<ProduceRequestHandler, 'pool'>;
+  readonly mirrors: MirrorAdmin;
   readonly fetchBudget: FetchBudget;
-  readonly schedules: Schedules;
+  readonly schedules: ScheduleService;
   readonly queues: QueueAdmin;
-  readonly jobCalls: JobCalls;
-  readonly namedSends: NamedSends;
+  readonly jobCalls: SingleJobService;
+  readonly namedSends: NamedJobSends;
   readonly transactionAdmin: TransactionAdmin;
 }
 
-export interface Call {
+export interface HttpCall {
   readonly caller: Caller;
-  readonly applicant: Applicant;
+  readonly applicant: UnauthenticatedClient;
   /** The client's authentication. Undefined only on a route that needs none (`isOpen`). */
   readonly login: Login | undefined;
   readonly headers: IncomingHttpHeaders;
@@ -58,7 +58,7 @@ export interface Call {
   /** Aborted when the client disconnects, loses its login or a right, or the broker stops. */
   readonly signal: AbortSignal;
   /** Counts the response's records against the broker's memory limit for fetches, until the response is sent. */
-  readonly reservation: Reservation;
+  readonly reservation: MemoryReservation;
   /** What the request says in vain, or probably by mistake. A JSON response lists these in `warnings`. */
   readonly warnings: Set<string>;
 }
@@ -74,10 +74,10 @@ export interface StreamEvent<Data> {
 }
 
 /** An object with one handler function for each HTTP route in `Table`, keyed by the route's name. */
-export type Handlers<Table> = {
+export type RouteHandlers<Table> = {
   readonly [Name in keyof Table & RouteName]: (
     input: CheckedInput<Name>,
-    call: Call,
+    call: HttpCall,
   ) => Routes[Name] extends { isStream: true }
     ? AsyncIterable<StreamEvent<Output<Name>>>
     : Promise<Answer<Output<Name>>>;

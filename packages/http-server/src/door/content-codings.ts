@@ -5,12 +5,12 @@ import { ApiError, messageOf } from '@relevo/base/errors';
 import { CONTENT_CODINGS, CONTENT_CODINGS_MAX } from '@relevo/http-api/limits';
 import { BatchError } from '@relevo/record/batch-error';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import { HttpError, invalid } from './problems.ts';
+import { HttpError, invalidRequestError } from './problems.ts';
 
 export type ContentCoding = (typeof CONTENT_CODINGS)[number];
 
 /** Parses a `Content-Encoding` header into its compression formats, in the order needed for decompressing. */
-export function codingsIn(header: string | undefined): ContentCoding[] {
+export function parseContentEncoding(header: string | undefined): ContentCoding[] {
   if (header === undefined) return [];
   const names = header
     .toLowerCase()
@@ -26,7 +26,7 @@ export function codingsIn(header: string | undefined): ContentCoding[] {
 }
 
 /** The coding whose magic number begins these bytes. */
-export function apparentCoding([a, b, c, d]: Uint8Array): ContentCoding | undefined {
+export function sniffContentCoding([a, b, c, d]: Uint8Array): ContentCoding | undefined {
   if (a === 0x1f && b === 0x8b && c === 8) return 'gzip';
   return a === 0x28 && b === 0xb5 && c === 0x2f && d === 0xfd ? 'zstd' : undefined;
 }
@@ -50,7 +50,7 @@ export async function decompress(
         'MESSAGE_TOO_LARGE',
         `the body has more than ${bytesMax} bytes after decompression: send less at a time`,
       );
-    throw invalid(
+    throw invalidRequestError(
       `the body is not valid ${coding} (${messageOf(error)}): check Content-Encoding, and give curl the file with --data-binary`,
     );
   }

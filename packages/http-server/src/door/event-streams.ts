@@ -6,8 +6,8 @@ import { sleepOrYield } from '@relevo/base/sleep';
 import { jsonWithRaw } from '@relevo/http-api/json-text';
 import { STREAMS_MAX } from '@relevo/http-api/limits';
 import type { FastifyReply } from 'fastify';
-import type { Call, HttpDoorDeps, StreamEvent } from './call.ts';
-import { problemOf } from './problems.ts';
+import type { HttpCall, HttpDoorDeps, StreamEvent } from './call.ts';
+import { toProblemDetails } from './problems.ts';
 
 /** How long a browser waits before it reconnects a broken event stream. */
 const RETRY_MS = 500;
@@ -30,7 +30,7 @@ export class EventStreams {
   async send(
     events: AsyncIterable<StreamEvent<unknown>>,
     reply: FastifyReply,
-    { caller, signal, reservation }: Call,
+    { caller, signal, reservation }: HttpCall,
   ): Promise<void> {
     const { quotas, timers, logger } = this.#deps;
     const { raw } = reply;
@@ -63,7 +63,7 @@ export class EventStreams {
     } catch (thrown) {
       const error: unknown = signal.aborted ? signal.reason : thrown;
       if (!raw.headersSent) throw error;
-      raw.end(textOf({ event: 'problem', data: problemOf(error, logger) }));
+      raw.end(textOf({ event: 'problem', data: toProblemDetails(error, logger) }));
     } finally {
       this.#open--;
     }
@@ -77,7 +77,7 @@ export class EventStreams {
   askToReconnect(error: unknown, reply: FastifyReply): void {
     const { accept, 'last-event-id': id = '' } = reply.request.headers;
     if (accept !== MEDIA_TYPE || !(error instanceof ApiError)) throw error;
-    const problem = problemOf(error, this.#deps.logger);
+    const problem = toProblemDetails(error, this.#deps.logger);
     if (!problem.retriable) throw error;
     // A new connection lets a load balancer choose another broker.
     begin(reply.header('connection', 'close'));

@@ -9,7 +9,7 @@ import type { Route } from '@relevo/http-api/route';
 import type { HttpHandler } from '@relevo/node/component';
 import { fastify } from 'fastify';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import type { Handlers, HttpDoorDeps } from './call.ts';
+import type { RouteHandlers, HttpDoorDeps } from './call.ts';
 import { consolePages } from './console-pages.ts';
 import { backupHandlers } from './handlers/backups.ts';
 import { clusterHandlers } from './handlers/cluster.ts';
@@ -24,10 +24,10 @@ import { schemaHandlers } from './handlers/schemas.ts';
 import { securityHandlers } from './handlers/security.ts';
 import { topicHandlers } from './handlers/topics.ts';
 import { transactionHandlers } from './handlers/transactions.ts';
-import { HttpError, problemOf } from './problems.ts';
+import { HttpError, toProblemDetails } from './problems.ts';
 import { addRegistryRoutes } from './registry/registry-routes.ts';
-import { Requests } from './requests.ts';
-import { checkSite } from './sites.ts';
+import { RequestPipeline } from './requests.ts';
+import { checkHostAndOrigin } from './sites.ts';
 
 const METHODS = ['GET', 'POST', 'PUT', 'PATCH', 'DELETE'] as const;
 const HEADERS = {
@@ -49,7 +49,7 @@ export async function createApp(
   stopped: AbortSignal,
 ): Promise<HttpHandler> {
   const refuse = (error: unknown, _: FastifyRequest, reply: FastifyReply): void => {
-    const problem = problemOf(error, deps.logger);
+    const problem = toProblemDetails(error, deps.logger);
     // Ask for `Bearer` authentication, not `Basic`. Browsers cache Basic credentials, and attach
     // them even to requests that other web sites make to this broker (CSRF).
     if (problem.status === 401) void reply.header('www-authenticate', 'Bearer realm="relevo"');
@@ -70,7 +70,7 @@ export async function createApp(
   app.addContentTypeParser('*', (_, __, done) => done(null));
   app.addHook('onRequest', async ({ headers }, reply) => {
     void reply.headers(HEADERS);
-    checkSite(headers, deps);
+    checkHostAndOrigin(headers, deps);
     if (headers.origin !== undefined)
       void reply.headers({
         'access-control-allow-origin': headers.origin,
@@ -81,8 +81,8 @@ export async function createApp(
   const origins = new WeakMap<IncomingMessage, Origin>();
   const originOf = ({ raw }: FastifyRequest): Origin =>
     defined(origins.get(raw), 'the origin of a request');
-  const requests = new Requests(deps, stopped);
-  const handlers: Handlers<Routes> = {
+  const requests = new RequestPipeline(deps, stopped);
+  const handlers: RouteHandlers<Routes> = {
     ...recordHandlers(deps),
     ...deadLetterHandlers(deps),
     ...topicHandlers(deps),

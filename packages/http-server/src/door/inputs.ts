@@ -4,8 +4,8 @@ import { hasJsonBody } from '@relevo/http-api/route';
 import type { Route } from '@relevo/http-api/route';
 import type { FastifyRequest } from 'fastify';
 import type { z } from 'zod';
-import { checkDeletionBody, isEmptyBody, jsonObject, jsonText } from './bodies.ts';
-import { invalid } from './problems.ts';
+import { checkNoBodyOnDelete, isEmptyBody, parseJsonObject, decodeJsonText } from './bodies.ts';
+import { invalidRequestError } from './problems.ts';
 
 const ISSUES_MAX = 5;
 const SWITCH: ReadonlyMap<string, boolean> = new Map([
@@ -48,7 +48,7 @@ export function inputReader(
   const isUnset = ([name, value]: [string, unknown]): boolean =>
     value === null && types.has(name) && !types.has('execute');
   const fieldsIn = (body: Uint8Array, warnings: Set<string>): Fields => {
-    const entries = Object.entries(jsonObject(jsonText(body)));
+    const entries = Object.entries(parseJsonObject(decodeJsonText(body)));
     const unset = entries.filter(isUnset).map(([name]) => name);
     if (unset.length > 0) warnings.add(`null counts as left out: ${unset.join(', ')}`);
     return Object.fromEntries(entries.filter((entry) => !isUnset(entry)));
@@ -60,7 +60,7 @@ export function inputReader(
     return code === 'unrecognized_keys' ? message + known : message;
   };
   return (request, body, warnings) => {
-    checkDeletionBody(route.method, body, known);
+    checkNoBodyOnDelete(route.method, body, known);
     warnOfIgnored(route, request, body, warnings);
     const sources = {
       query: typed(request.query),
@@ -69,7 +69,7 @@ export function inputReader(
     };
     const parsed = route.input.safeParse(merged(sources, warnings));
     if (parsed.success) return parsed.data;
-    throw invalid(parsed.error.issues.slice(0, ISSUES_MAX).map(explain).join('; '));
+    throw invalidRequestError(parsed.error.issues.slice(0, ISSUES_MAX).map(explain).join('; '));
   };
 }
 

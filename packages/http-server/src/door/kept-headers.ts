@@ -2,8 +2,12 @@
 import { Buffer, isUtf8 } from 'node:buffer';
 import type { IncomingHttpHeaders } from 'node:http';
 import { ApiError } from '@relevo/base/errors';
-import { HEADERS_MAX, KEPT_BYTES_MAX, RECORDS_BODY_BYTES_MAX } from '@relevo/http-api/limits';
-import { invalid } from './problems.ts';
+import {
+  HEADERS_MAX,
+  KEPT_HEADER_BYTES_MAX,
+  RECORDS_BODY_BYTES_MAX,
+} from '@relevo/http-api/limits';
+import { invalidRequestError } from './problems.ts';
 
 /** Matches the names of logins and cookies, also those that proxies and webhooks add. */
 const SECRET = /authorization|cookie|api[-_]?key|token|secret|password|jwt/;
@@ -12,14 +16,14 @@ const OF_MESSAGE = /^(ce|webhook|svix)-|signature|hmac|-(event|delivery)(-|$)/;
 /** `trace-headers.ts` stores these. */
 const TRACE = /^trace(parent|state)$/;
 
-export type KeptHeaders = readonly (readonly [name: string, value: string])[];
+export type CopiedHttpHeaders = readonly (readonly [name: string, value: string])[];
 
 /** `wanted` has names with commas between them. A name that ends in `*` is a prefix. */
-export function keptHeaders(
+export function copiedHttpHeaders(
   headers: IncomingHttpHeaders,
   wanted: string | undefined,
   warnings: string[],
-): KeptHeaders {
+): CopiedHttpHeaders {
   const names = Object.keys(headers);
   if (wanted === undefined) {
     const dropped = names.filter((name) => OF_MESSAGE.test(name) && !SECRET.test(name));
@@ -29,7 +33,7 @@ export function keptHeaders(
   }
   const kept = new Set<string>();
   for (const pattern of wanted.toLowerCase().match(/[^\s,]+/g) ?? []) {
-    if (SECRET.test(pattern)) throw invalid(neverStored(pattern));
+    if (SECRET.test(pattern)) throw invalidRequestError(neverStored(pattern));
     const found = names.filter((name) =>
       pattern.endsWith('*') ? name.startsWith(pattern.slice(0, -1)) : name === pattern,
     );
@@ -43,18 +47,18 @@ export function keptHeaders(
 }
 
 /** Returns the bytes that the headers add to a request's records. Throws if they are too many. */
-export function addedBytes(kept: KeptHeaders, records: number): number {
+export function addedHeaderBytes(kept: CopiedHttpHeaders, records: number): number {
   const each = Buffer.byteLength(kept.flat().join(''));
   const all = each * records;
   if (
-    each <= KEPT_BYTES_MAX &&
+    each <= KEPT_HEADER_BYTES_MAX &&
     all <= RECORDS_BODY_BYTES_MAX &&
     kept.length * records <= HEADERS_MAX
   )
     return all;
   throw new ApiError(
     'MESSAGE_TOO_LARGE',
-    `keepHeaders can add ${KEPT_BYTES_MAX} bytes to a record, and ${RECORDS_BODY_BYTES_MAX} bytes in ${HEADERS_MAX} headers to a request: keep fewer headers, or send fewer records`,
+    `keepHeaders can add ${KEPT_HEADER_BYTES_MAX} bytes to a record, and ${RECORDS_BODY_BYTES_MAX} bytes in ${HEADERS_MAX} headers to a request: keep fewer headers, or send fewer records`,
   );
 }
 

@@ -4,8 +4,8 @@ import { ApiError, ERRORS, messageOf } from '@relevo/base/errors';
 import type { ErrorCode, GrpcStatus } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import type { Problem } from '@relevo/http-api/api';
-import { BrokersDown } from '@relevo/services/core/admin';
-import { KeyReused } from '@relevo/services/relay/keyed-sends';
+import { BrokersDownError } from '@relevo/services/core/admin';
+import { IdempotencyKeyReusedError } from '@relevo/services/relay/keyed-sends';
 import { errorCodes } from 'fastify';
 
 const STATUSES: Partial<Record<GrpcStatus, number>> = {
@@ -30,9 +30,10 @@ export class HttpError extends ApiError {
   }
 }
 
-export const invalid = (message: string): ApiError => new ApiError('INVALID_REQUEST', message);
+export const invalidRequestError = (message: string): ApiError =>
+  new ApiError('INVALID_REQUEST', message);
 
-export function problemOf(thrown: unknown, logger: Logger): Problem {
+export function toProblemDetails(thrown: unknown, logger: Logger): Problem {
   const error = asApiError(thrown, logger);
   const status = statusOf(error);
   const detail = error.message.slice(0, DETAIL_LENGTH_MAX);
@@ -47,8 +48,8 @@ export function problemOf(thrown: unknown, logger: Logger): Problem {
 
 function statusOf(error: ApiError): number {
   if (error instanceof HttpError) return error.status;
-  if (error instanceof KeyReused) return 422;
-  if (error instanceof BrokersDown) return 503;
+  if (error instanceof IdempotencyKeyReusedError) return 422;
+  if (error instanceof BrokersDownError) return 503;
   if (error.code === 'MESSAGE_TOO_LARGE') return 413;
   return STATUSES[ERRORS[error.code].status] ?? (error.retriable ? 503 : 409);
 }

@@ -4,14 +4,25 @@ import { utf8Encode } from '@relevo/base/bytes';
 import type { Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import type { ApiRecord, CheckedInput } from '@relevo/http-api/api';
-import { RawJson, excessIn, lazyMembers, losesDigits } from '@relevo/http-api/json-text';
+import {
+  RawJson,
+  whyJsonTooComplex,
+  lazyRawMembers,
+  losesPrecision,
+} from '@relevo/http-api/json-text';
 import { HEADERS_MAX, RECORDS_MAX, RECORD_HEADERS_MAX } from '@relevo/http-api/limits';
-import { recordIn } from '@relevo/http-api/record-json';
+import { recordFromJson } from '@relevo/http-api/record-json';
 import type { JsonRecord } from '@relevo/http-api/record-json';
-import { plainText } from '../stateless/record-codec.ts';
+import { unquoteJsonString } from '../stateless/record-codec.ts';
 import type { DecodedRecord, UnencodedRecord } from '../stateless/record-codec.ts';
-import { charsetOf, checkUncompressed, jsonObject, jsonText, parseBody } from './bodies.ts';
-import { invalid } from './problems.ts';
+import {
+  charsetOf,
+  checkUncompressed,
+  parseJsonObject,
+  decodeJsonText,
+  parseJsonBody,
+} from './bodies.ts';
+import { invalidRequestError } from './problems.ts';
 
 /** How many records and headers, in total, are converted before yielding to the event loop. */
 const PARTS_PER_TURN = 2_000;
@@ -34,12 +45,12 @@ export interface SentRecord extends UnencodedRecord {
 export const mediaTypeOf = (contentType = ''): string =>
   contentType.split(';')[0]?.trim().toLowerCase() ?? '';
 
-export function formatOf(
+export function bodyFormatOf(
   { raw, split }: CheckedInput<'writeRecords'>,
   type: string,
   body: Uint8Array,
 ): BodyFormat {
-  if (raw && split !== undefined) throw invalid('use only one of ?raw and ?split');
+  if (raw && split !== undefined) throw invalidRequestError('use only one of ?raw and ?split');
   if (split !== undefined) return `split-${split}`;
   if (raw) return 'raw';
   if (/^application\/(x-)?(ndjson|jsonl|jsonlines)$/.test(type)) return 'lines';
@@ -51,7 +62,7 @@ export function formatOf(
     (type === 'text/plain' || type === '') &&
     /^\s*\{\s*"records"\s*:/.test(view(body).toString('utf8', 0, 100))
   ) {
-    throw invalid(
+    throw invalidRequestError(
       'the body looks like a list of records: send the header "Content-Type: application/json", or add ?raw=true to store it as one value',
     );
   }
@@ -68,7 +79,7 @@ interface Item {
 }
 
 /** Parses the records in a request body. For a large body, it yields to the event loop at times. */
-export async function recordsIn(
+export async function parseRecords(
   body: Uint8Array,
   format: BodyFormat,
   { key, partition, encode }: CheckedInput<'writeRecords'>,
@@ -80,8 +91,10 @@ export async function recordsIn(
     return values.map((value) => ({ key: keyBytes, value, partition, forms: { key: 'string' } }));
   }
   if (key !== undefined && format !== 'split-items')
-    throw invalid('?key is for a raw body: give each record its "key", or add ?raw=true');
-  const text = jsonText(body);
+    throw invalidRequestError(
+      '?key is for a raw body: give each record its "key", or add ?raw=true',
+    );
+  const text = decodeJsonText(body);
   const items =
     format === 'split-items' ? splitItems(text, key) : (format === 'json' ? listed : lines)(text);
   const records: SentRecord[] = [];
@@ -107,11 +120,11 @@ export async function recordsIn(
 
 function listed(text: string): Item[] {
   // Ignore the other fields of a page, so that the response to a read can be posted back unchanged.
-  const { records, ...others } = jsonObject(text, ADVICE);
+  const { records, ...others } = parseJsonObject(text, ADVICE);
   if (!Array.isArray(records) || Object.keys(others).some((name) => !PAGE_FIELDS.includes(name)))
-    throw invalid(`the body must have only a list "records": ${ADVICE}`);
+    throw invalidRequestError(`the body must have only a list "records": ${ADVICE}`);
   checkCount(records.length);
-  const textOf = lazyMembers(() => lazyMembers(() => text)('records'));
+  const textOf = lazyRawMembers(() => lazyRawMembers(() => text)('records'));
   return records.map((record: unknown, at) => ({
     place: () => `records.${at}`,
     text: () => textOf(at),
@@ -121,7 +134,7 @@ function listed(text: string): Item[] {
 
 function lines(text: string): Item[] {
   if (/^\s*(\[|\{\s*[\r\n])/.test(text))
-    throw invalid(
+    throw invalidRequestError(
       'JSON lines have one whole object per line: jq -c converts the file; ?split=items takes the items of an array as values',
     );
   const items: Item[] = [];
@@ -154,10 +167,10 @@ function splitLines(body: Uint8Array): Uint8Array[] {
 /** Makes a record of each item of a JSON array, with the item as its value. */
 function splitItems(text: string, key: string | undefined): Item[] {
   const advice = '?split=items needs a JSON array; for a value per line, use ?split=lines';
-  const values = parseBody(text, advice);
-  if (!Array.isArray(values)) throw invalid(`the body is not an array: ${advice}`);
+  const values = parseJsonBody(text, advice);
+  if (!Array.isArray(values)) throw invalidRequestError(`the body is not an array: ${advice}`);
   checkCount(values.length);
-  const textOf = lazyMembers(() => text);
+  const textOf = lazyRawMembers(() => text);
   return values.map((value: unknown, at) => ({
     place: () => `item ${at}`,
     text: () => `{"value":${textOf(at)}}`,
@@ -190,13 +203,13 @@ function converted(
       );
     }
     return [
-      recordIn('a record', record, text),
+      recordFromJson('a record', record, text),
       offset === undefined ? (topic ?? undefined) : undefined,
       forms,
     ];
   } catch (error) {
     if (!(error instanceof TypeError || error instanceof SyntaxError)) throw error;
-    throw invalid(`nothing was written: ${place()}: ${error.message}${advice}`);
+    throw invalidRequestError(`nothing was written: ${place()}: ${error.message}${advice}`);
   }
 }
 
@@ -213,10 +226,10 @@ function takeForm(fields: Record<string, unknown>, part: string): 'string' | 'by
 
 function checkCount(count: number): void {
   if (count === 0 || count > RECORDS_MAX)
-    throw invalid(`nothing was written: send 1 to ${RECORDS_MAX} records at a time`);
+    throw invalidRequestError(`nothing was written: send 1 to ${RECORDS_MAX} records at a time`);
 }
 
-export function shown(
+export function toApiRecord(
   record: Omit<DecodedRecord, 'leaderEpoch'>,
   { topic, values }: Pick<CheckedInput<'readRecords'>, 'topic' | 'values'>,
 ): ApiRecord {
@@ -228,7 +241,7 @@ export function shown(
     valueEncoding === undefined &&
     text !== null &&
     isJson(text) &&
-    !losesDigits(text)
+    !losesPrecision(text)
       ? new RawJson(text)
       : text;
   const headers = record.headers.map((header) => ({ key: header.key, ...asText(header.value) }));
@@ -252,11 +265,11 @@ function decodedFields(
 ): Partial<ApiRecord> {
   const [key, value] = [decoded?.key, values === 'base64' ? undefined : decoded?.value];
   const valueOf = (json: string): unknown =>
-    values === 'json' && json !== 'null' && !losesDigits(json)
+    values === 'json' && json !== 'null' && !losesPrecision(json)
       ? new RawJson(json)
-      : plainText(json);
+      : unquoteJsonString(json);
   return {
-    ...(key?.json && { key: plainText(key.json), keyEncoding: undefined }),
+    ...(key?.json && { key: unquoteJsonString(key.json), keyEncoding: undefined }),
     ...(value?.json && { value: valueOf(value.json), valueEncoding: undefined }),
     keySchema: key?.schema,
     keyError: key?.error,
@@ -280,7 +293,10 @@ function asText(
  * count: embedded in a response, it would look like plain text or a tombstone.
  */
 export function isJson(text: string): boolean {
-  if (!/^\s*([[{]|(-?\d[\d.eE+-]*|true|false)$)/.test(text) || excessIn(text) !== undefined)
+  if (
+    !/^\s*([[{]|(-?\d[\d.eE+-]*|true|false)$)/.test(text) ||
+    whyJsonTooComplex(text) !== undefined
+  )
     return false;
   try {
     JSON.parse(text);

@@ -19,16 +19,16 @@ import type { ListenerSecurity } from '@relevo/node/config/listener-security';
 import { canonicalHost } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
 import { withRetries } from '@relevo/services/core/failover-retries';
-import type { Reservation } from '@relevo/services/core/memory-pool';
-import type { Applicant } from '@relevo/services/security/logins';
+import type { MemoryReservation } from '@relevo/services/core/memory-pool';
+import type { UnauthenticatedClient } from '@relevo/services/security/logins';
 import type { Login } from '@relevo/services/security/sessions';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import { Bodies } from './bodies.ts';
-import type { Call, HttpDoorDeps, StreamEvent } from './call.ts';
+import { RequestBodyReader } from './bodies.ts';
+import type { HttpCall, HttpDoorDeps, StreamEvent } from './call.ts';
 import { EventStreams } from './event-streams.ts';
 import { inputReader } from './inputs.ts';
-import { invalid } from './problems.ts';
-import { Uploads } from './uploads.ts';
+import { invalidRequestError } from './problems.ts';
+import { UploadLimiter } from './uploads.ts';
 import { whenClosed } from './when-closed.ts';
 
 /** The longest wait for a byte quota. A request that would have to wait longer is refused. */
@@ -38,14 +38,14 @@ const BEFORE_RESTORE = /^\/v1\/(backups|cluster|security|session)\b/;
 
 export type AnyHandler = (
   input: never,
-  call: Call,
+  call: HttpCall,
 ) => Promise<unknown> | AsyncIterable<StreamEvent<unknown>>;
 
-export class Requests {
+export class RequestPipeline {
   readonly #deps: HttpDoorDeps;
   readonly #stopped: AbortSignal;
   readonly #security: ListenerSecurity;
-  readonly #bodies: Bodies;
+  readonly #bodies: RequestBodyReader;
   readonly #streams: EventStreams;
   readonly #open = new Set<AbortController>();
   /** Connections that were already charged to the `connection_creation_rate` quota. */
@@ -56,7 +56,7 @@ export class Requests {
     this.#deps = deps;
     this.#stopped = stopped;
     this.#security = apiSecurity(deps.config);
-    this.#bodies = new Bodies(deps.codecs, new Uploads(deps));
+    this.#bodies = new RequestBodyReader(deps.codecs, new UploadLimiter(deps));
     this.#streams = new EventStreams(deps);
     stopped.addEventListener('abort', () =>
       this.#open.forEach((request) => request.abort(stopped.reason)),
@@ -94,7 +94,7 @@ export class Requests {
         signal.throwIfAborted();
         if (route.content) quotas.charge(caller, 'producer_byte_rate', body.length);
         const call = { body, ...admitted };
-        // The cast is safe: `Handlers` ties each handler's type to the schema of its route.
+        // The cast is safe: `RouteHandlers` ties each handler's type to the schema of its route.
         const input = readInput(request, body, warnings) as never;
         const handle = async (): Promise<unknown> => handler(input, call);
         const result = await (route.method === 'GET'
@@ -129,7 +129,7 @@ export class Requests {
   serveText(
     mediaType: string,
     bodyBytesMax: number,
-    handler: (request: FastifyRequest, call: Call) => Promise<string>,
+    handler: (request: FastifyRequest, call: HttpCall) => Promise<string>,
   ): (reply: FastifyReply, origin: Origin) => Promise<void> {
     return (reply, origin) =>
       this.#inSession({}, reply, origin, async (admitted) => {
@@ -148,7 +148,7 @@ export class Requests {
     route: Pick<Route, 'isOpen'> & { readonly path?: string },
     { request, raw }: FastifyReply,
     { host, tls }: Origin,
-    work: (call: Omit<Call, 'body'>) => Promise<void>,
+    work: (call: Omit<HttpCall, 'body'>) => Promise<void>,
   ): Promise<void> {
     const { config, sessions } = this.#deps;
     if (!BEFORE_RESTORE.test(route.path ?? '')) sessions.checkServesClients();
@@ -169,7 +169,8 @@ export class Requests {
     this.#checkRoom(this.#open.size);
     const ending = new AbortController();
     const session = login && sessions.open(login, (reason) => ending.abort(reason));
-    const onClose = (): void => ending.abort(invalid('the client has closed the connection'));
+    const onClose = (): void =>
+      ending.abort(invalidRequestError('the client has closed the connection'));
     const unwatch = whenClosed(raw, request.socket, onClose);
     this.#open.add(ending);
     const reservation = this.#deps.fetchBudget.responses.reservation();
@@ -197,7 +198,7 @@ export class Requests {
    */
   async #logIn(
     { isOpen }: Pick<Route, 'isOpen'>,
-    applicant: Applicant,
+    applicant: UnauthenticatedClient,
     header: string | undefined,
   ): Promise<Login | undefined> {
     const { security, tls } = applicant;
@@ -218,12 +219,12 @@ export class Requests {
   async #loginTurn(caller: Caller): Promise<void> {
     this.#checkRoom(this.#waitingLogins);
     this.#waitingLogins++;
-    await this.#deps.threadBudget.turn(caller, 'HTTP login');
+    await this.#deps.threadBudget.waitForTurn(caller, 'HTTP login');
     this.#waitingLogins--;
   }
 
   #turn(caller: Caller, { method, routeOptions }: FastifyRequest): Promise<void> {
-    return this.#deps.threadBudget.turn(caller, `HTTP ${method} ${routeOptions.url ?? ''}`);
+    return this.#deps.threadBudget.waitForTurn(caller, `HTTP ${method} ${routeOptions.url ?? ''}`);
   }
 
   async #throttle(caller: Caller, socket: Socket, delayMs: number): Promise<void> {
@@ -241,7 +242,11 @@ function withWarnings(output: unknown, added: ReadonlySet<string>): unknown {
   return { ...fields, warnings: [...(fields.warnings ?? []), ...added] };
 }
 
-function releaseWhenSent(reservation: Reservation, response: ServerResponse, socket: Socket): void {
+function releaseWhenSent(
+  reservation: MemoryReservation,
+  response: ServerResponse,
+  socket: Socket,
+): void {
   if (socket.destroyed || response.writableFinished) return reservation.release();
   whenClosed(response, socket, () => reservation.release());
   reservation.stalled(() => {

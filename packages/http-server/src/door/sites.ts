@@ -5,7 +5,7 @@
  */
 import type { IncomingHttpHeaders } from 'node:http';
 import { API_LISTENER, registeredApiAddresses } from '@relevo/node/config/http-config';
-import { httpListenerName, securityOf } from '@relevo/node/config/listener-security';
+import { httpListenerName, listenerSecurityOf } from '@relevo/node/config/listener-security';
 import type { HttpDoorDeps } from './call.ts';
 import { HttpError } from './problems.ts';
 
@@ -18,7 +18,7 @@ export function brokerUrls({
   config,
   topics,
 }: Deps): { readonly id: number; readonly url: string }[] {
-  const scheme = securityOf(config, httpListenerName(config)).hasTls ? 'https' : 'http';
+  const scheme = listenerSecurityOf(config, httpListenerName(config)).hasTls ? 'https' : 'http';
   return topics
     .brokers({ listener: API_LISTENER })
     .flatMap(({ id, address, hasListener }) =>
@@ -30,7 +30,7 @@ export function brokerUrls({
 }
 
 /** Throws a 403 if `Host` or `Origin` is neither this cluster's nor in `http.allowed.origins`. */
-export function checkSite({ host = '', origin }: IncomingHttpHeaders, deps: Deps): void {
+export function checkHostAndOrigin({ host = '', origin }: IncomingHttpHeaders, deps: Deps): void {
   const [own] = /^[^/\\@?#]+$/.test(host) ? urlsOf(`http://${host}`) : [];
   if (
     own === undefined ||

@@ -8,28 +8,28 @@
 import { Buffer } from 'node:buffer';
 import { index, offset, short, skipped } from '@relevo/http-api/route';
 import { parseTime } from '@relevo/http-api/time';
-import type { Covered, Skipped } from '@relevo/node/peers/calls/search';
-import type { Taken } from '@relevo/node/peers/calls/stateless';
+import type { SearchCoverage, SkippedRange } from '@relevo/node/peers/calls/search';
+import type { TakenRanges } from '@relevo/node/peers/calls/stateless';
 import { z } from 'zod';
-import type { LetterCursor } from '../inspection/dead-letters.ts';
+import type { DeadLetterCursor } from '../inspection/dead-letters.ts';
 import type { JobLock } from '../stateless/job-takes.ts';
-import type { Positions, Start } from '../stateless/pages.ts';
-import { invalid } from './problems.ts';
+import type { PartitionPositions, PageStart } from '../stateless/pages.ts';
+import { invalidRequestError } from './problems.ts';
 
 export interface Cursor {
   readonly topicId: string;
   readonly isWhole: boolean;
-  readonly positions: Positions;
+  readonly positions: PartitionPositions;
 }
 
-export const cursorText = ({ topicId, isWhole, positions }: Cursor): string =>
+export const encodeCursor = ({ topicId, isWhole, positions }: Cursor): string =>
   [
     topicId,
     isWhole ? 'all' : 'some',
     ...[...positions].map(([partition, at]) => `${partition}_${at.offset}_${at.leaderEpoch}`),
   ].join('.');
 
-export function cursorIn(text: string): Cursor {
+export function parseCursor(text: string): Cursor {
   const [topicId = '', scope, ...parts] = text.split('.');
   if (parts.length === 0 || !parts.every((part) => /^\d{1,9}_\d{1,15}_(-1|\d{1,9})$/.test(part)))
     throw damaged('cursor');
@@ -44,25 +44,25 @@ export function cursorIn(text: string): Cursor {
 }
 
 /** The N of `from=-N`, which asks for the last N records. Undefined for any other start. */
-export const lastCountIn = (from: string): number | undefined =>
+export const parseLastCount = (from: string): number | undefined =>
   /^-\d{1,15}$/.test(from) ? Number(from.slice(1)) : undefined;
 
 /** Parses `from`. For `-N` it gives the whole log, which `rangesToRead` then narrows. */
-export function startIn(from: string): Start {
+export function parseStart(from: string): PageStart {
   if (from === 'earliest' || from === 'latest') return from;
-  if (lastCountIn(from) !== undefined) return 'earliest';
+  if (parseLastCount(from) !== undefined) return 'earliest';
   if (/^\d{1,15}$/.test(from)) return { offset: Number(from) };
   const timestampMs = timeIn(from);
   if (timestampMs !== undefined) return { timestampMs };
-  throw invalid(
+  throw invalidRequestError(
     'from: use earliest, latest, an offset, -N for the last N, a time such as 2026-11-21T08:00:00Z, or @ and ms since 1970',
   );
 }
 
-export function endTimeIn(until: string | undefined): number | undefined {
+export function parseEndTime(until: string | undefined): number | undefined {
   const timestampMs = until === undefined ? undefined : timeIn(until);
   if (until === undefined || timestampMs !== undefined) return timestampMs;
-  throw invalid(
+  throw invalidRequestError(
     'until: use a time with its zone such as 2026-11-21T08:00:00Z, or @ and ms since 1970',
   );
 }
@@ -92,9 +92,9 @@ const token = <Value>(name: string, schema: z.ZodType<Value>): Token<Value> => (
 });
 
 const damaged = (name: string): Error =>
-  invalid(`the ${name} is damaged, or belongs to another route: send it as you got it`);
+  invalidRequestError(`the ${name} is damaged, or belongs to another route: send it as you got it`);
 
-export const TAKE_TOKEN: Token<Taken> = token(
+export const TAKE_TOKEN: Token<TakenRanges> = token(
   'token',
   z.object({
     id: short,
@@ -105,7 +105,7 @@ export const TAKE_TOKEN: Token<Taken> = token(
   }),
 );
 
-export const LETTER_CURSOR: Token<LetterCursor> = token(
+export const DEAD_LETTER_CURSOR: Token<DeadLetterCursor> = token(
   'cursor',
   z.object({ topicId: short, partition: index, offset }),
 );
@@ -117,9 +117,9 @@ export const JOB_TOKEN: Token<JobLock> = token(
 
 export const SEARCH_CURSOR: Token<{
   readonly topicId: string;
-  readonly covered: readonly Covered[];
+  readonly covered: readonly SearchCoverage[];
   /** The offset ranges that earlier requests of this search could not read, each with the reason. */
-  readonly skipped: readonly Skipped[];
+  readonly skipped: readonly SkippedRange[];
   readonly from: string;
 }> = token(
   'cursor',

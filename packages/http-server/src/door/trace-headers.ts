@@ -1,7 +1,7 @@
 /** Reads W3C Trace Context from the headers of a request. */
 import type { IncomingHttpHeaders } from 'node:http';
 import { TRACE_STATE_LENGTH_MAX } from '@relevo/http-api/limits';
-import type { Trace } from '@relevo/services/relay/records';
+import type { TraceContext } from '@relevo/services/relay/records';
 
 /**
  * Matches a `traceparent` header: version, trace id, span id and flags. Versions after 00 may have
@@ -10,10 +10,10 @@ import type { Trace } from '@relevo/services/relay/records';
 const PARENT =
   /^(?!ff|00.{54})[\da-f]{2}(-(?!0{32})[\da-f]{32}-(?!0{16})[\da-f]{16}-[\da-f]{2})(-|$)/;
 
-export function traceIn(
+export function parseTraceHeaders(
   headers: IncomingHttpHeaders,
   warn: (warning: string) => void,
-): Trace | undefined {
+): TraceContext | undefined {
   const { traceparent, tracestate = '' } = headers;
   if (traceparent === undefined) return undefined;
   const [, ids] = PARENT.exec(traceparent.toString()) ?? [];

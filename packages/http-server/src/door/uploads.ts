@@ -9,7 +9,7 @@ import type { Timers } from '@relevo/base/ports';
 import { userName } from '@relevo/base/thread-usage';
 import type { ThreadClient } from '@relevo/base/thread-usage';
 import type { ProducerPool } from '@relevo/services/core/producer-gate';
-import type { Produces } from '@relevo/services/core/produces';
+import type { ProduceRequestHandler } from '@relevo/services/core/produces';
 
 /** How many large bodies are read at once. A slow upload stops counting after `READING_MAX_MS`. */
 const READING_MAX = 4;
@@ -20,20 +20,26 @@ const UNANSWERED_BYTES_MAX = 8 * 1024 * 1024;
 const COUNTED_MAX_MS = 2_000;
 const WAIT_MAX_MS = 30_000;
 
-export class Uploads {
+export class UploadLimiter {
   readonly #timers: Timers;
   readonly #pool: ProducerPool;
   readonly #waiting = new FairQueue<() => void>();
   #reading = 0;
   #unansweredBytes = 0;
 
-  constructor({ timers, produces }: { timers: Timers; produces: Pick<Produces, 'pool'> }) {
+  constructor({
+    timers,
+    produces,
+  }: {
+    timers: Timers;
+    produces: Pick<ProduceRequestHandler, 'pool'>;
+  }) {
     this.#timers = timers;
     this.#pool = produces.pool(() => this.#admit());
   }
 
   /** Waits until a large request body may be read. Resolves to a function to call once it has been read. */
-  turn(client: ThreadClient): Promise<() => void> {
+  awaitTurn(client: ThreadClient): Promise<() => void> {
     return new Promise((resolve, reject) => {
       let isRefused = false;
       const timeout = this.#timers.after(WAIT_MAX_MS, () => {

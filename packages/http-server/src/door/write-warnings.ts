@@ -9,7 +9,7 @@ import { NO_TIMESTAMP } from '@relevo/record/batch-header';
 import { readDeliverAt } from '@relevo/record/deliver-at';
 import type { PlainRecord } from '@relevo/services/relay/records';
 import { charsetOf } from './bodies.ts';
-import { apparentCoding } from './content-codings.ts';
+import { sniffContentCoding } from './content-codings.ts';
 import { isJson } from './record-bodies.ts';
 import type { SentRecord } from './record-bodies.ts';
 
@@ -39,7 +39,7 @@ export function bodyWarnings(body: Uint8Array, mediaType: string, isMeant: boole
 
 function doubtAboutBody(body: Uint8Array, mediaType: string): string | undefined {
   if (body.length === 0) return 'is empty: for a tombstone, send a record with "value":null';
-  const coding = apparentCoding(body);
+  const coding = sniffContentCoding(body);
   if (coding !== undefined && !mediaType.includes(coding))
     return `is compressed: send the header "Content-Encoding: ${coding}"`;
   const text = beginningOf(body);

@@ -9,22 +9,28 @@ import type { MessageStream, Ports, TimerHandle } from '@relevo/base/ports';
 import { HTTP_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import type { Component } from '@relevo/node/component';
+import type { NodeComponent } from '@relevo/node/component';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { MetadataPublisher } from '@relevo/node/metadata/metadata-publisher';
 import type { BrokerCalls, BrokerStream } from '@relevo/node/peers/broker-calls';
-import type { ClusterEvent, Report, Sample, Traffic } from '@relevo/node/peers/calls/inspection';
-import { ACTIVITY } from '@relevo/node/peers/calls/inspection';
-import type { Known } from '@relevo/services/core/access';
+import type {
+  ClusterEvent,
+  ActivityReport,
+  TrafficSample,
+  Traffic,
+} from '@relevo/node/peers/calls/inspection';
+import { ACTIVITY_STREAM } from '@relevo/node/peers/calls/inspection';
+import type { TopicLookupDeps } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import { Timeline, tell } from './timeline.ts';
-import type { ToldEvent } from './timeline.ts';
+import { EventTimeline, describeEvent } from './timeline.ts';
+import type { DescribedEvent } from './timeline.ts';
 import { trafficMeter } from './traffic.ts';
 
 const SAMPLE_MS = 2_000;
 const KEPT_MS = 15 * 60_000;
 
-export interface ActivityDeps extends Known, Pick<Ports, 'clock' | 'timers' | 'metrics'> {
+export interface ClusterActivityDeps
+  extends TopicLookupDeps, Pick<Ports, 'clock' | 'timers' | 'metrics'> {
   readonly nodeId: BrokerId;
   readonly brokerCalls: BrokerCalls;
   readonly publisher: Pick<MetadataPublisher, 'onController'>;
@@ -35,15 +41,15 @@ export interface ActivityDeps extends Known, Pick<Ports, 'clock' | 'timers' | 'm
  * Keeps the cluster's recent traffic and events. It records nothing unless it is started as a
  * component of the node.
  */
-export class Activity implements Component {
+export class ClusterActivity implements NodeComponent {
   readonly name = 'traffic and events';
-  readonly #deps: ActivityDeps;
-  readonly #timeline: Timeline;
+  readonly #deps: ClusterActivityDeps;
+  readonly #timeline: EventTimeline;
   /** The recent traffic samples of all brokers, by broker and time. */
-  readonly #samples = new Map<string, Sample>();
-  readonly #open: BrokerStream<null, never, Report>;
+  readonly #samples = new Map<string, TrafficSample>();
+  readonly #open: BrokerStream<null, never, ActivityReport>;
   readonly #senders = new Map<BrokerId, MessageStream<never>>();
-  readonly #receivers = new Set<MessageStream<Report>>();
+  readonly #receivers = new Set<MessageStream<ActivityReport>>();
   #timer: TimerHandle | undefined;
   /**
    * Whether this broker has finished replaying the metadata log after its start. The changes that
@@ -51,12 +57,12 @@ export class Activity implements Component {
    */
   #wasInformed = false;
 
-  constructor(deps: ActivityDeps) {
+  constructor(deps: ClusterActivityDeps) {
     this.#deps = deps;
-    this.#timeline = new Timeline(() => deps.clock.wallMs());
+    this.#timeline = new EventTimeline(() => deps.clock.wallMs());
     this.#open = deps.brokerCalls.defineStream(
-      ACTIVITY,
-      (_: null, stream: MessageStream<Report>) => {
+      ACTIVITY_STREAM,
+      (_: null, stream: MessageStream<ActivityReport>) => {
         this.#receivers.add(stream);
         stream.send({ samples: [...this.#samples.values()], events: this.#timeline.events });
         return { onMessage: () => undefined, onEnd: () => void this.#receivers.delete(stream) };
@@ -67,7 +73,7 @@ export class Activity implements Component {
   describe(
     caller: Caller,
     sinceMs: number,
-  ): { readonly samples: readonly Sample[]; readonly events: readonly ToldEvent[] } {
+  ): { readonly samples: readonly TrafficSample[]; readonly events: readonly DescribedEvent[] } {
     const { access } = this.#deps;
     access.check(caller, 'describeCluster', 'cluster');
     const isVisible = ({ topic }: ClusterEvent): boolean =>
@@ -76,7 +82,7 @@ export class Activity implements Component {
       samples: [...this.#samples.values()]
         .filter(({ timeMs }) => timeMs > sinceMs)
         .sort((a, b) => a.timeMs - b.timeMs),
-      events: this.#timeline.events.filter(isVisible).map(tell),
+      events: this.#timeline.events.filter(isVisible).map(describeEvent),
     };
   }
 
@@ -121,7 +127,7 @@ export class Activity implements Component {
       return;
     for (const { id, fenced } of image().brokers.values()) {
       if (id === nodeId || fenced || this.#senders.has(id)) continue;
-      const onMessage = (report: Report): void => {
+      const onMessage = (report: ActivityReport): void => {
         lostMs.delete(id);
         this.#keep(report);
       };
@@ -134,7 +140,7 @@ export class Activity implements Component {
     }
   }
 
-  #keep({ samples, events }: Report): void {
+  #keep({ samples, events }: ActivityReport): void {
     for (const sample of samples) this.#samples.set(`${sample.broker} ${sample.timeMs}`, sample);
     this.#timeline.adopt(events);
   }

@@ -10,10 +10,10 @@ import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { TopicPatterns } from '@relevo/coordination/groups/topic-patterns';
 import { typedKeyOf } from '@relevo/domain/typed-key';
-import { plainText } from '../stateless/record-codec.ts';
+import { unquoteJsonString } from '../stateless/record-codec.ts';
 import type { DecodedRecord } from '../stateless/record-codec.ts';
-import { ARITHMETIC, celMapOf, celValueOf, markJsonDivisions } from './cel-json.ts';
-import { Interrupted } from './scanner.ts';
+import { MIXED_NUMBER_ARITHMETIC, celMapOf, celValueOf, markJsonDivisions } from './cel-json.ts';
+import { FilterTimeoutError } from './scanner.ts';
 
 /**
  * How long a CEL expression may block the event loop. This is well below the time after which other
@@ -24,7 +24,7 @@ const MACRO_DEPTH_MAX = 2;
 const ADDITIONS_MAX = 8;
 
 const textOf = (bytes: Uint8Array | undefined, json?: string): string | null =>
-  json !== undefined ? plainText(json) : bytes === undefined ? null : utf8Decode(bytes);
+  json !== undefined ? unquoteJsonString(json) : bytes === undefined ? null : utf8Decode(bytes);
 
 const VARIABLES: Readonly<Record<string, (record: DecodedRecord) => CelInput>> = {
   key: ({ key, decoded }) => textOf(key, decoded?.key?.json),
@@ -59,7 +59,7 @@ export function compileCel(source: string): CelFilter {
       throw new RangeError(`use +, map and filter at most ${ADDITIONS_MAX} times`);
     markJsonDivisions(tree.expr);
     // `TopicPatterns` serves as a regex cache: the CEL library would recompile for each record.
-    return plan(celEnv({ funcs: ARITHMETIC, re2: new TopicPatterns() }), tree);
+    return plan(celEnv({ funcs: MIXED_NUMBER_ARITHMETIC, re2: new TopicPatterns() }), tree);
   });
   const matches: CelFilter['matches'] = (record) => {
     const result = evaluate(Object.fromEntries(used.map(([name, read]) => [name, read(record)])));
@@ -75,7 +75,7 @@ function guard<Result>(work: () => Result): Result {
     return CALL.runInContext(Object.assign(CONTEXT, { work }), { timeout: WATCHDOG_MS }) as Result;
   } catch (error) {
     if (Reflect.get(Object(error), 'code') === 'ERR_SCRIPT_EXECUTION_TIMEOUT') {
-      throw new Interrupted(
+      throw new FilterTimeoutError(
         'INVALID_REQUEST',
         `the CEL expression takes more than ${WATCHDOG_MS} ms at a time: simplify it`,
       );

@@ -85,7 +85,7 @@ const TYPES = [DOUBLE, INT, UINT];
  * Arithmetic that accepts mixed number types. It replaces CEL's own overloads, except for two uints
  * and for the division of two ints.
  */
-export const ARITHMETIC: CelFunc[] = [
+export const MIXED_NUMBER_ARITHMETIC: CelFunc[] = [
   celFunc('-_', [INT], INT, (a) => -a),
   ...Object.entries(OPERATORS).flatMap(([name, operator]) =>
     TYPES.flatMap((left) =>

@@ -1,67 +1,71 @@
 /** Creates the services behind the HTTP API's inspection features, such as record search and traffic statistics. */
-import { Activity } from './activity.ts';
-import type { ActivityDeps } from './activity.ts';
+import { ClusterActivity } from './activity.ts';
+import type { ClusterActivityDeps } from './activity.ts';
 import { DeadLetterCounts } from './dead-letter-counts.ts';
-import { DeadLetters } from './dead-letters.ts';
-import { Fates } from './fates.ts';
-import type { FatesDeps } from './fates.ts';
+import { DeadLetterReader } from './dead-letters.ts';
+import { RecordOutcomes } from './fates.ts';
+import type { RecordOutcomesDeps } from './fates.ts';
 import { GroupChanges, type GroupChangesDeps } from './group-changes.ts';
 import { JobRetries } from './job-retries.ts';
 import type { JobRetriesDeps } from './job-retries.ts';
 import { NewestRecords } from './newest-records.ts';
 import type { NewestRecordsDeps } from './newest-records.ts';
-import { Overview } from './overview.ts';
-import type { OverviewDeps } from './overview.ts';
-import { Redrives } from './redrives.ts';
-import type { RedrivesDeps } from './redrives.ts';
-import { Scanner } from './scanner.ts';
-import type { ScannerDeps } from './scanner.ts';
-import { Search } from './search.ts';
-import type { SearchDeps } from './search.ts';
+import { ClusterOverview } from './overview.ts';
+import type { ClusterOverviewDeps } from './overview.ts';
+import { RedriveService } from './redrives.ts';
+import type { RedriveServiceDeps } from './redrives.ts';
+import { RecordScanner } from './scanner.ts';
+import type { RecordScannerDeps } from './scanner.ts';
+import { RecordSearch } from './search.ts';
+import type { RecordSearchDeps } from './search.ts';
 import { TopicConsumers, type TopicConsumersDeps } from './topic-consumers.ts';
 
 export interface InspectionServices {
-  readonly activity: Activity;
-  readonly overview: Overview;
+  readonly activity: ClusterActivity;
+  readonly overview: ClusterOverview;
   readonly newestRecords: NewestRecords;
-  readonly search: Search;
-  readonly deadLetters: DeadLetters;
+  readonly search: RecordSearch;
+  readonly deadLetters: DeadLetterReader;
   readonly deadLetterCounts: DeadLetterCounts;
-  readonly scanner: Scanner;
-  readonly redrives: Redrives;
+  readonly scanner: RecordScanner;
+  readonly redrives: RedriveService;
   readonly jobRetries: JobRetries;
-  readonly fates: Fates;
+  readonly fates: RecordOutcomes;
   readonly groupChanges: GroupChanges;
   readonly topicConsumers: TopicConsumers;
 }
 
-type Deps = ActivityDeps &
-  FatesDeps &
+type Deps = ClusterActivityDeps &
+  RecordOutcomesDeps &
   GroupChangesDeps &
   JobRetriesDeps &
   NewestRecordsDeps &
-  OverviewDeps &
-  RedrivesDeps &
-  ScannerDeps &
-  SearchDeps &
+  ClusterOverviewDeps &
+  RedriveServiceDeps &
+  RecordScannerDeps &
+  RecordSearchDeps &
   TopicConsumersDeps;
 
 export function createInspection(below: Omit<Deps, keyof InspectionServices>): InspectionServices {
-  const deps = { ...below, scanner: new Scanner(below), overview: new Overview(below) };
-  const deadLetters = new DeadLetters(deps);
-  const redrives = new Redrives(deps);
+  const deps = {
+    ...below,
+    scanner: new RecordScanner(below),
+    overview: new ClusterOverview(below),
+  };
+  const deadLetters = new DeadLetterReader(deps);
+  const redrives = new RedriveService(deps);
   return {
-    activity: new Activity(deps),
+    activity: new ClusterActivity(deps),
     overview: deps.overview,
     newestRecords: new NewestRecords(deps),
     topicConsumers: new TopicConsumers(deps),
-    search: new Search(deps),
+    search: new RecordSearch(deps),
     deadLetters,
     deadLetterCounts: new DeadLetterCounts(deps),
     scanner: deps.scanner,
     redrives,
     groupChanges: new GroupChanges(deps),
     jobRetries: new JobRetries({ ...deps, redrives }),
-    fates: new Fates({ ...deps, deadLetters }),
+    fates: new RecordOutcomes({ ...deps, deadLetters }),
   };
 }

@@ -4,15 +4,15 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
-import { deadLetterIn } from '@relevo/client-core/work/dead-letter';
+import { parseDeadLetterHeaders } from '@relevo/client-core/work/dead-letter';
 import type { LiveTopic } from '@relevo/controller/image';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import { deadLetterTopicIn } from '@relevo/queues/services/queue-checks';
-import type { Known } from '@relevo/services/core/access';
+import type { TopicLookupDeps } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import { backlogsOf, whatIsHidden } from './redrive-positions.ts';
-import type { Backlog, PositionsDeps } from './redrive-positions.ts';
-import type { Scanner } from './scanner.ts';
+import { redriveBacklogs, openTransactionWarning } from './redrive-positions.ts';
+import type { RedriveBacklog, RedrivePositionsDeps } from './redrive-positions.ts';
+import type { RecordScanner } from './scanner.ts';
 
 const SCAN_MS = 1_000;
 /**
@@ -48,8 +48,8 @@ interface Tally {
 }
 
 export interface DeadLetterCountsDeps
-  extends Known, PositionsDeps, Pick<Ports, 'clock' | 'timers'> {
-  readonly scanner: Scanner;
+  extends TopicLookupDeps, RedrivePositionsDeps, Pick<Ports, 'clock' | 'timers'> {
+  readonly scanner: RecordScanner;
 }
 
 const unknown = (reason: string): DeadLetterCount => ({ count: 0, isComplete: false, reason });
@@ -107,13 +107,13 @@ export class DeadLetterCounts {
     let [count, isComplete] = [0, true];
     try {
       const written = await this.#deps.pages.ranges(topic, 'latest', undefined, 'committed');
-      const backlogs = await backlogsOf(this.#deps, topic, queue);
+      const backlogs = await redriveBacklogs(this.#deps, topic, queue);
       for (const backlog of backlogs) {
         const tally = await this.#tally(queue, backlog, untilMs);
         count += tally.count;
         isComplete &&= tally.to >= backlog.scan.end;
       }
-      const hidden = whatIsHidden(
+      const hidden = openTransactionWarning(
         backlogs.map(({ scan }) => scan),
         written,
       );
@@ -125,7 +125,7 @@ export class DeadLetterCounts {
     return isComplete ? { count, isComplete } : { ...UNFINISHED, count };
   }
 
-  async #tally(queue: string, { scan, position }: Backlog, untilMs: number): Promise<Tally> {
+  async #tally(queue: string, { scan, position }: RedriveBacklog, untilMs: number): Promise<Tally> {
     const nowMs = this.#deps.clock.monotonicMs();
     const key = `${scan.topicId} ${scan.partition} ${queue}`;
     const basis = `${scan.to} ${position.toCommit().metadata}`;
@@ -136,7 +136,7 @@ export class DeadLetterCounts {
         : { basis, expiresMs: nowMs + TALLY_MS, to: scan.to, count: 0 };
     if (tally.to >= scan.end || nowMs >= untilMs) return tally;
     const visit = (record: ConsumedRecord): boolean => {
-      const letter = deadLetterIn(record);
+      const letter = parseDeadLetterHeaders(record);
       if (letter?.group === queue && !position.isSettled(record.offset, letter)) tally.count++;
       return true;
     };

@@ -1,24 +1,28 @@
 /** Lists and summarizes the records in a dead-letter topic, and looks them up by the original record that failed. */
 import type { Clock } from '@relevo/base/ports';
-import { deadLetterIn, errorIdOf } from '@relevo/client-core/work/dead-letter';
+import { parseDeadLetterHeaders, errorIdOf } from '@relevo/client-core/work/dead-letter';
 import type { DeadLetter } from '@relevo/client-core/work/dead-letter';
 import { isRedriveId } from '@relevo/client-core/work/redrive-id';
 import { RedrivePosition, matchesError } from '@relevo/client-core/work/redrive-position';
 import type { LiveTopic } from '@relevo/controller/image';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import type { Caller } from '@relevo/services/core/caller';
-import type { Reservation } from '@relevo/services/core/memory-pool';
+import type { MemoryReservation } from '@relevo/services/core/memory-pool';
 import type { PartitionAddress } from '@relevo/services/core/topics';
-import { sizeOf } from '@relevo/services/relay/consumed-messages';
-import { copyOf } from '@relevo/services/relay/decoded-batches';
+import { maxEncodedSize } from '@relevo/services/relay/consumed-messages';
+import { copyRecord } from '@relevo/services/relay/decoded-batches';
 import { PAGE_BYTES } from '../stateless/pages.ts';
-import type { DecodedRecord, RecordCodec } from '../stateless/record-codec.ts';
-import type { Overview } from './overview.ts';
-import { backlogsOf, positionGroup, whatIsHidden } from './redrive-positions.ts';
-import type { PositionsDeps } from './redrive-positions.ts';
+import type { DecodedRecord, SchemaRecordCodec } from '../stateless/record-codec.ts';
+import type { ClusterOverview } from './overview.ts';
+import {
+  redriveBacklogs,
+  redriveProgressGroupId,
+  openTransactionWarning,
+} from './redrive-positions.ts';
+import type { RedrivePositionsDeps } from './redrive-positions.ts';
 import { errorFilterOf } from './redrive-steps.ts';
-import type { Selection } from './redrive-steps.ts';
-import type { Scan, Scanner } from './scanner.ts';
+import type { RedriveSelection } from './redrive-steps.ts';
+import type { Scan, RecordScanner } from './scanner.ts';
 
 const SCAN_MS = 1_500;
 const ERRORS_MAX = 500;
@@ -45,9 +49,9 @@ interface ErrorSummary extends Pick<DeadLetter, 'group' | 'topic' | 'error'> {
  * A dead letter that was found. Its topic, partition and offset give its place in the dead-letter
  * topic, not that of the original record.
  */
-export type FoundLetter = Omit<DeadLetter, 'headers'>;
+export type FoundDeadLetter = Omit<DeadLetter, 'headers'>;
 
-interface SummaryRequest extends Pick<Selection, 'errorContains'> {
+interface SummaryRequest extends Pick<RedriveSelection, 'errorContains'> {
   readonly topic: string;
   readonly group?: string | undefined;
 }
@@ -63,19 +67,19 @@ interface Summary {
   readonly notes: readonly string[];
 }
 
-export type LetterCursor = PartitionAddress & { readonly offset: number };
+export type DeadLetterCursor = PartitionAddress & { readonly offset: number };
 
-interface LettersRequest extends Omit<Selection, 'letters'> {
+interface LettersRequest extends Omit<RedriveSelection, 'letters'> {
   readonly topic: string;
-  readonly from: LetterCursor | undefined;
+  readonly from: DeadLetterCursor | undefined;
   readonly limit: number;
-  readonly reservation: Reservation;
+  readonly reservation: MemoryReservation;
   readonly decode?: boolean;
 }
 
 interface LetterPage {
   readonly letters: { readonly letter: DeadLetter; readonly record: DecodedRecord }[];
-  readonly next: LetterCursor | undefined;
+  readonly next: DeadLetterCursor | undefined;
 }
 
 interface Waiting {
@@ -84,17 +88,17 @@ interface Waiting {
   readonly hasAllPositions: boolean;
 }
 
-export interface DeadLettersDeps extends PositionsDeps {
+export interface DeadLetterReaderDeps extends RedrivePositionsDeps {
   readonly clock: Clock;
-  readonly recordCodec: RecordCodec;
-  readonly scanner: Scanner;
-  readonly overview: Overview;
+  readonly recordCodec: SchemaRecordCodec;
+  readonly scanner: RecordScanner;
+  readonly overview: ClusterOverview;
 }
 
-export class DeadLetters {
-  readonly #deps: DeadLettersDeps;
+export class DeadLetterReader {
+  readonly #deps: DeadLetterReaderDeps;
 
-  constructor(deps: DeadLettersDeps) {
+  constructor(deps: DeadLetterReaderDeps) {
     this.#deps = deps;
   }
 
@@ -132,7 +136,7 @@ export class DeadLetters {
       notes.push(
         `The summary reached its limit of time or errors at offset ${rest.to} of partition ${rest.partition}. Later offsets and partitions are not counted.`,
       );
-    const hidden = whatIsHidden(scans, written);
+    const hidden = openTransactionWarning(scans, written);
     if (hidden !== undefined) notes.push(`There may be more: ${hidden}.`);
     if (errors.size > ERRORS_MAX)
       notes.push(`Only the ${ERRORS_MAX} most frequent of ${errors.size} errors are listed.`);
@@ -143,7 +147,7 @@ export class DeadLetters {
       groups: [...totals].map(([group, count]) => ({
         group,
         count,
-        redriveId: positionGroup(topic, group),
+        redriveId: redriveProgressGroupId(topic, group),
       })),
       isComplete: notes.length === 0,
       notes,
@@ -164,9 +168,9 @@ export class DeadLetters {
       if (!isWaiting(letter, found) || (filter !== undefined && !matchesError(filter, letter)))
         return true;
       // The record is copied, because a view would keep its whole batch in memory.
-      const record = copyOf({ ...found, headers: letter.headers });
+      const record = copyRecord({ ...found, headers: letter.headers });
       letters.push({ letter: { ...letter, headers: record.headers }, record });
-      bytes += sizeOf(found);
+      bytes += maxEncodedSize(found);
       reservation.set(bytes);
       return letters.length < limit && bytes < PAGE_BYTES;
     });
@@ -185,10 +189,10 @@ export class DeadLetters {
     caller: Caller,
     name: string,
     origin: Place,
-  ): Promise<{ readonly letters: readonly FoundLetter[]; readonly isComplete: boolean }> {
+  ): Promise<{ readonly letters: readonly FoundDeadLetter[]; readonly isComplete: boolean }> {
     const { pages } = this.#deps;
     const topic = await pages.open(caller, name);
-    const letters: FoundLetter[] = [];
+    const letters: FoundDeadLetter[] = [];
     const rest = await this.#each(
       await this.#wholeTopic(topic),
       ({ group, error, attempts, ...from }, { partition, offset }) => {
@@ -205,7 +209,7 @@ export class DeadLetters {
 
   async #waiting(topic: LiveTopic, only: string | undefined): Promise<Waiting> {
     if (only !== undefined) {
-      const backlogs = await backlogsOf(this.#deps, topic, only);
+      const backlogs = await redriveBacklogs(this.#deps, topic, only);
       return {
         scans: backlogs.map(({ scan }) => scan),
         isWaiting: (letter, { partition, offset }) =>
@@ -226,7 +230,7 @@ export class DeadLetters {
       scans: await this.#wholeTopic(topic),
       isWaiting: (letter, { partition, offset }) =>
         !positions
-          .get(`${partition} ${positionGroup(topic, letter.group)}`)
+          .get(`${partition} ${redriveProgressGroupId(topic, letter.group)}`)
           ?.isSettled(offset, letter),
       hasAllPositions: isComplete,
     };
@@ -248,7 +252,7 @@ export class DeadLetters {
     const { clock, scanner } = this.#deps;
     const untilMs = clock.monotonicMs() + SCAN_MS;
     const visit = (record: ConsumedRecord): boolean => {
-      const letter = deadLetterIn(record);
+      const letter = parseDeadLetterHeaders(record);
       return letter === undefined || see(letter, record);
     };
     for (const scan of scans) if (!(await scanner.scan(scan, { untilMs, visit }))) break;

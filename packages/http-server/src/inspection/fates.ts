@@ -12,24 +12,24 @@ import { deadLetterTopicIn } from '@relevo/queues/services/queue-checks';
 import type { ShareIo } from '@relevo/queues/shares/share-io';
 import { BatchFilter } from '@relevo/record/batch-filter';
 import { readBatchHeader } from '@relevo/record/batch-header';
-import type { Known } from '@relevo/services/core/access';
+import type { TopicLookupDeps } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { PartitionAddress } from '@relevo/services/core/topics';
 import type { TransactionAdmin } from '@relevo/transactions/services/transaction-admin';
 import { checkPartition } from '../stateless/pages.ts';
-import type { Pages } from '../stateless/pages.ts';
-import type { DeadLetters, FoundLetter } from './dead-letters.ts';
-import type { Overview } from './overview.ts';
-import type { Scanner } from './scanner.ts';
+import type { RecordPager } from '../stateless/pages.ts';
+import type { DeadLetterReader, FoundDeadLetter } from './dead-letters.ts';
+import type { ClusterOverview } from './overview.ts';
+import type { RecordScanner } from './scanner.ts';
 
-export interface FateRequest {
+export interface RecordOutcomeRequest {
   readonly topic: string;
   readonly partition: number;
   readonly offset: number;
   readonly deadLetterTopic?: string | undefined;
 }
 
-export interface Fate {
+export interface RecordOutcome {
   readonly record: ConsumedRecord;
   /**
    * The record's transaction, if any. Its state is `unknown` if the record is not yet visible to
@@ -48,29 +48,29 @@ export interface Fate {
     readonly hasPassed: boolean;
   }[];
   readonly queues: readonly (JobStatus & { readonly queue: string })[];
-  readonly deadLetters: readonly FoundLetter[];
+  readonly deadLetters: readonly FoundDeadLetter[];
   /** Remarks for the user about what could not be found out. */
   readonly notes: readonly string[];
 }
 
-export interface FatesDeps extends Known {
-  readonly pages: Pages;
-  readonly scanner: Scanner;
-  readonly overview: Overview;
-  readonly deadLetters: DeadLetters;
+export interface RecordOutcomesDeps extends TopicLookupDeps {
+  readonly pages: RecordPager;
+  readonly scanner: RecordScanner;
+  readonly overview: ClusterOverview;
+  readonly deadLetters: DeadLetterReader;
   readonly groupService: GroupService;
   readonly shares: Pick<ShareIo, 'status'>;
   readonly transactionAdmin: TransactionAdmin;
 }
 
-export class Fates {
-  readonly #deps: FatesDeps;
+export class RecordOutcomes {
+  readonly #deps: RecordOutcomesDeps;
 
-  constructor(deps: FatesDeps) {
+  constructor(deps: RecordOutcomesDeps) {
     this.#deps = deps;
   }
 
-  async of(caller: Caller, request: FateRequest): Promise<Fate> {
+  async of(caller: Caller, request: RecordOutcomeRequest): Promise<RecordOutcome> {
     const { access, pages, scanner, overview } = this.#deps;
     const { partition, offset } = request;
     const topic = await pages.open(caller, request.topic);
@@ -112,7 +112,7 @@ export class Fates {
       transaction,
       groups,
       queues,
-      deadLetters: await this.#letters(caller, request, queues, notes),
+      deadLetters: await this.#deadLetters(caller, request, queues, notes),
       notes,
     };
   }
@@ -121,7 +121,7 @@ export class Fates {
     caller: Caller,
     fetched: FetchedBatches,
     offset: number,
-  ): Promise<Fate['transaction']> {
+  ): Promise<RecordOutcome['transaction']> {
     const { scanner, transactionAdmin } = this.#deps;
     const header = readBatchHeader(fetched.batches);
     if (!header.isTransactional) return undefined;
@@ -143,7 +143,7 @@ export class Fates {
     at: PartitionAddress,
     offset: number,
     notes: string[],
-  ): Promise<Fate['queues']> {
+  ): Promise<RecordOutcome['queues']> {
     const { access, groupService, shares } = this.#deps;
     const queues = (await groupService.list(caller)).groups.filter(
       ({ type, group }) => type === 'share' && access.allows(caller, 'peekJobs', 'group', group),
@@ -159,12 +159,12 @@ export class Fates {
     return found.flat();
   }
 
-  async #letters(
+  async #deadLetters(
     caller: Caller,
-    request: FateRequest,
-    queues: Fate['queues'],
+    request: RecordOutcomeRequest,
+    queues: RecordOutcome['queues'],
     notes: string[],
-  ): Promise<FoundLetter[]> {
+  ): Promise<FoundDeadLetter[]> {
     const { access, image, deadLetters } = this.#deps;
     const ofQueues = queues
       .filter(({ state }) => state === 'failed' || state === 'done')

@@ -3,7 +3,7 @@
  * `42` matches both the number 42 and the string "42".
  */
 import { utf8Decode } from '@relevo/base/bytes';
-import type { Filter } from '@relevo/node/peers/calls/search';
+import type { SearchFilter } from '@relevo/node/peers/calls/search';
 import { ExactNumber, decimalOf, isJsonObject, parseExactJson } from '@relevo/schema/exact-json';
 import type { Json } from '@relevo/schema/exact-json';
 import { DEPTH_MAX, PAYLOAD_BYTES_MAX } from '@relevo/schema/limits';
@@ -16,9 +16,9 @@ const NUMBER = /^-?\d+(\.\d+)?(e[+-]?\d+)?$/i;
  * Whether a field of the record's JSON value equals the filter's text. If the value cannot be
  * examined, returns a string that says why.
  */
-export function hasField(
+export function jsonFieldEquals(
   { value, decoded }: DecodedRecord,
-  field: NonNullable<Filter['field']>,
+  field: NonNullable<SearchFilter['field']>,
 ): boolean | string {
   const json = decoded?.value?.json ?? (value && utf8Decode(value)) ?? '';
   if (!/^\s*[[{]/.test(json)) return false;

@@ -4,13 +4,13 @@ import type { GroupAdmin } from '@relevo/groups/group-admin';
 import type { GroupService } from '@relevo/groups/group-service';
 import type { OffsetReset, ResetPartition } from '@relevo/groups/reset-planner';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
-import type { Access } from '@relevo/services/core/access';
+import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { withRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
 
 export interface GroupChangesDeps extends RetryDeps {
-  readonly access: Access;
+  readonly access: AccessControl;
   readonly groupService: GroupService;
   readonly groupAdmin: GroupAdmin;
   readonly queues: QueueAdmin;

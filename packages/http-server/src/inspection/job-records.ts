@@ -4,14 +4,14 @@ import type { Clock } from '@relevo/base/ports';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import type { PartitionAddress } from '@relevo/services/core/topics';
 import type { DecodedRecord } from '../stateless/record-codec.ts';
-import type { Scanner } from './scanner.ts';
+import type { RecordScanner } from './scanner.ts';
 
 const READ_BYTES = 256 * 1024;
 const READ_MS = 1_500;
 
 /** Yields a partition's records at the sorted `offsets`. Skips deleted records, and stops after a time limit. */
-export async function* jobRecords(
-  { scanner, clock }: { readonly scanner: Scanner; readonly clock: Clock },
+export async function* readRecordsAtOffsets(
+  { scanner, clock }: { readonly scanner: RecordScanner; readonly clock: Clock },
   at: PartitionAddress,
   offsets: readonly number[],
   decode: (records: readonly ConsumedRecord[]) => Promise<readonly DecodedRecord[]>,
@@ -22,7 +22,7 @@ export async function* jobRecords(
   for (const offset of offsets) {
     if (offset < readTo || clock.monotonicMs() >= untilMs) continue;
     try {
-      const { records, next } = await scanner.inTurn(async () =>
+      const { records, next } = await scanner.throttled(async () =>
         scanner.decode(await scanner.read(at, offset, 'committed', READ_BYTES), offset),
       );
       const jobs = records.filter((record) => wanted.has(record.offset));

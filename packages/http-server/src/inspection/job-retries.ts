@@ -11,20 +11,20 @@ import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
-import { deadLetterIn } from '@relevo/client-core/work/dead-letter';
-import { copyHeaders } from '@relevo/client-core/work/job-copy';
+import { parseDeadLetterHeaders } from '@relevo/client-core/work/dead-letter';
+import { jobCopyHeaders } from '@relevo/client-core/work/job-copy';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { PeekedJob } from '@relevo/node/peers/calls/queues';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import { deadLetterTopicIn } from '@relevo/queues/services/queue-checks';
 import type { ShareIo } from '@relevo/queues/shares/share-io';
-import { CLUSTER } from '@relevo/services/core/access';
+import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { withRetries } from '@relevo/services/core/failover-retries';
 import type { PartitionAddress } from '@relevo/services/core/topics';
-import type { KeyedSends } from '@relevo/services/relay/keyed-sends';
-import { whatIsHidden } from './redrive-positions.ts';
-import type { Redrives, RedrivesDeps } from './redrives.ts';
+import type { IdempotentSends } from '@relevo/services/relay/keyed-sends';
+import { openTransactionWarning } from './redrive-positions.ts';
+import type { RedriveService, RedriveServiceDeps } from './redrives.ts';
 
 /** A dead letter is written just before its job finishes. The search for it starts this long before. */
 const LETTER_LEAD_MS = 2_000;
@@ -52,11 +52,11 @@ interface Copy extends Omit<Place, 'topic'> {
   readonly isRepeat: boolean;
 }
 
-export interface JobRetriesDeps extends RedrivesDeps {
+export interface JobRetriesDeps extends RedriveServiceDeps {
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
   readonly shares: Pick<ShareIo, 'status' | 'peek'>;
-  readonly keyedSends: KeyedSends;
-  readonly redrives: Redrives;
+  readonly keyedSends: IdempotentSends;
+  readonly redrives: RedriveService;
 }
 
 export class JobRetries {
@@ -148,7 +148,7 @@ export class JobRetries {
     }));
     const found: Place[] = [];
     const visit = (record: ConsumedRecord): boolean => {
-      const letter = deadLetterIn(record);
+      const letter = parseDeadLetterHeaders(record);
       if (letter?.group !== job.group || nameOf(letter) !== nameOf(job)) return true;
       found.push({ topic: name, partition: record.partition, offset: record.offset });
       return false;
@@ -160,7 +160,7 @@ export class JobRetries {
       const message = `"${name}" is too large to find the dead letter of ${nameOf(job)}: retry it from the list of dead letters, or redrive the queue`;
       throw new ApiError('POLICY_VIOLATION', message);
     }
-    const hidden = whatIsHidden(scans, written);
+    const hidden = openTransactionWarning(scans, written);
     if (hidden !== undefined) throw busy(job, `in "${name}", ${hidden}`);
     return undefined;
   }
@@ -170,9 +170,13 @@ export class JobRetries {
     const { group, topic, partition, offset } = job;
     const { key, value, headers } = await this.#recordOf(job, at);
     const { batchBytes } = relay.producer.layoutOf(await relay.producer.topic(topic));
-    const copy = { key, value, headers: copyHeaders({ ...job, key, value, headers }, batchBytes) };
+    const copy = {
+      key,
+      value,
+      headers: jobCopyHeaders({ ...job, key, value, headers }, batchBytes),
+    };
     // Each user has its own idempotency keys, so the cluster sends. No key of a client has this line break.
-    const claim = await keyedSends.claim(CLUSTER, {
+    const claim = await keyedSends.claim(INTERNAL_CALLER, {
       topic,
       key: `retry\n${partition} ${offset} ${group}`,
       records: [copy],

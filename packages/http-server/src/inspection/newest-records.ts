@@ -4,19 +4,19 @@
  */
 import type { Clock } from '@relevo/base/ports';
 import type { LiveTopic } from '@relevo/controller/image';
-import type { LogOffsets } from '@relevo/groups/log-offsets';
+import type { LogOffsetLookup } from '@relevo/groups/log-offsets';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import type { OffsetRange, Skipped } from '@relevo/node/peers/calls/search';
-import type { Access } from '@relevo/services/core/access';
+import type { OffsetRange, SkippedRange } from '@relevo/node/peers/calls/search';
+import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import type { ReadEnd } from '@relevo/services/core/fetches';
-import type { Reservation } from '@relevo/services/core/memory-pool';
-import { sizeOf } from '@relevo/services/relay/consumed-messages';
-import { copyOf } from '@relevo/services/relay/decoded-batches';
+import type { ReadIsolation } from '@relevo/services/core/fetches';
+import type { MemoryReservation } from '@relevo/services/core/memory-pool';
+import { maxEncodedSize } from '@relevo/services/relay/consumed-messages';
+import { copyRecord } from '@relevo/services/relay/decoded-batches';
 import { PAGE_BYTES } from '../stateless/pages.ts';
-import type { Pages } from '../stateless/pages.ts';
-import { merged, skip, unavailable } from '../stateless/skipped.ts';
-import type { Scanner } from './scanner.ts';
+import type { RecordPager } from '../stateless/pages.ts';
+import { mergeSkippedRanges, skippedRange, skippedPartition } from '../stateless/skipped.ts';
+import type { RecordScanner } from './scanner.ts';
 
 /**
  * How many offsets are read at a time when a partition is read backwards. This window starts at
@@ -42,12 +42,12 @@ export interface NewestRequest {
   readonly ends: ReadonlyMap<number, number>;
   readonly beforeMs: number | undefined;
   readonly limit: number;
-  readonly reservation: Reservation;
+  readonly reservation: MemoryReservation;
 }
 
 export interface NewestPage extends Pick<NewestRequest, 'ends'> {
   readonly records: readonly ConsumedRecord[];
-  readonly skipped: readonly Skipped[];
+  readonly skipped: readonly SkippedRange[];
   readonly hasMore: boolean;
 }
 
@@ -57,10 +57,10 @@ export interface LastRange extends OffsetRange {
 
 export interface NewestRecordsDeps {
   readonly clock: Clock;
-  readonly access: Access;
-  readonly offsets: LogOffsets;
-  readonly pages: Pages;
-  readonly scanner: Scanner;
+  readonly access: AccessControl;
+  readonly offsets: LogOffsetLookup;
+  readonly pages: RecordPager;
+  readonly scanner: RecordScanner;
 }
 
 /**
@@ -79,8 +79,8 @@ interface Tail {
 interface Reading extends Pick<NewestRequest, 'topic' | 'beforeMs'> {
   /** The most bytes of records that one partition buffers. */
   readonly bytesMax: number;
-  readonly upTo?: ReadEnd;
-  readonly skipped: Skipped[];
+  readonly upTo?: ReadIsolation;
+  readonly skipped: SkippedRange[];
   readonly deadlineMs: number;
 }
 
@@ -113,13 +113,13 @@ export class NewestRecords {
       const record = tail?.records.pop();
       if (tail === undefined || record === undefined) break;
       records.push(record);
-      request.reservation.set((bytes += sizeOf(record)));
+      request.reservation.set((bytes += maxEncodedSize(record)));
       await this.#fill(tail, reading);
     }
     for (const tail of tails) putBack(tail);
     return {
       records,
-      skipped: merged(skipped),
+      skipped: mergeSkippedRanges(skipped),
       ends: new Map([...request.ends, ...tails.map((tail) => [tail.partition, tail.end] as const)]),
       hasMore:
         tails.some(({ from, end }) => from < end) ||
@@ -136,7 +136,7 @@ export class NewestRecords {
     topic: LiveTopic,
     ranges: readonly OffsetRange[],
     count: number,
-    upTo: ReadEnd,
+    upTo: ReadIsolation,
   ): Promise<LastRange[]> {
     const reading = {
       topic,
@@ -171,7 +171,7 @@ export class NewestRecords {
     topic,
     ends,
     beforeMs,
-  }: NewestRequest): Promise<{ tails: Tail[]; skipped: Skipped[] }> {
+  }: NewestRequest): Promise<{ tails: Tail[]; skipped: SkippedRange[] }> {
     const { pages, offsets } = this.#deps;
     const { ranges, skipped } = await pages.readable(topic, 'earliest', [...ends.keys()]);
     const tails = await Promise.all(
@@ -180,8 +180,8 @@ export class NewestRecords {
           beforeMs === undefined ? -1 : await offsets.find(topic.name, partition, beforeMs);
         const last = reached < 0 ? logEnd : Math.min(logEnd, reached + LATE_OFFSETS);
         const end = Math.min(last, ends.get(partition) ?? last);
-        skipped.push(...skip('afterEndTime', partition, last, logEnd));
-        if (end < from) skipped.push(...skip('deleted', partition, 0, end));
+        skipped.push(...skippedRange('afterEndTime', partition, last, logEnd));
+        if (end < from) skipped.push(...skippedRange('deleted', partition, 0, end));
         return { partition, from, end, window: WINDOW_OFFSETS.first, records: [] };
       }),
     );
@@ -200,7 +200,7 @@ export class NewestRecords {
       }
     } catch (error) {
       reading.skipped.push({
-        ...unavailable(tail.partition, error),
+        ...skippedPartition(tail.partition, error),
         from: tail.from,
         to: tail.end,
       });
@@ -233,14 +233,14 @@ export class NewestRecords {
       skipped.push(...read.skipped);
       for (const record of read.records) {
         if (record.offset >= end || record.timestampMs >= beforeMs) continue;
-        kept.push(copyOf(record));
-        bytes += sizeOf(record);
+        kept.push(copyRecord(record));
+        bytes += maxEncodedSize(record);
       }
       // Drop the oldest records until the rest fit into this partition's share of the page size.
       // The dropped offsets count as unread again.
       for (let [first] = kept; first && kept.length > 1 && bytes > bytesMax; [first] = kept) {
         kept.shift();
-        bytes -= sizeOf(first);
+        bytes -= maxEncodedSize(first);
         start = first.offset + 1;
       }
     }
@@ -278,7 +278,7 @@ function thoseThatFit(tails: Tail[]): Tail[] {
   let bytes = 0;
   const full = tails.sort(newestFirst).findIndex(({ records }) => {
     const last = records.at(-1);
-    return (bytes += last ? sizeOf(last) : 0) >= PAGE_BYTES;
+    return (bytes += last ? maxEncodedSize(last) : 0) >= PAGE_BYTES;
   });
   if (full >= 0) for (const tail of tails.splice(full + 1)) putBack(tail);
   return tails;

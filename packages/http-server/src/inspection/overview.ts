@@ -11,7 +11,7 @@ import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
 import { NO_MEMBER } from '@relevo/groups/group-service';
 import type { LagHistory } from '@relevo/groups/lag-history';
 import type { DescribedBrokerSetting } from '@relevo/node/config/setting-descriptions';
-import type { GroupHost } from '@relevo/node/coordinators/group-host';
+import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
 import type {
   GroupLag,
@@ -27,17 +27,17 @@ import {
   OVERVIEW_OFFSETS,
   OVERVIEW_SETTINGS,
 } from '@relevo/node/peers/calls/inspection';
-import type { Call } from '@relevo/node/peers/calls/schema';
-import { CLUSTER } from '@relevo/services/core/access';
-import type { Known } from '@relevo/services/core/access';
-import type { BrokerSettings } from '@relevo/services/core/broker-settings';
+import type { CallDefinition } from '@relevo/node/peers/calls/schema';
+import { INTERNAL_CALLER } from '@relevo/services/core/access';
+import type { TopicLookupDeps } from '@relevo/services/core/access';
+import type { BrokerSettingsService } from '@relevo/services/core/broker-settings';
 import type { Caller } from '@relevo/services/core/caller';
 import type { LogDirs } from '@relevo/services/core/log-dirs';
-import { overloadsOf, type OverloadDeps } from '@relevo/services/core/overloads';
+import { currentOverloads, type OverloadDeps } from '@relevo/services/core/overloads';
 
 const DEADLINE_MS = 1_500;
 
-export interface LogFigures {
+export interface LogStats {
   readonly startOffset: number;
   readonly endOffset: number;
   readonly isContiguous: boolean;
@@ -45,43 +45,47 @@ export interface LogFigures {
   readonly sizeBytes: number | undefined;
 }
 
-export type Logs = (topic: string, partition: number, broker: number) => LogFigures | undefined;
+export type LogStatsLookup = (
+  topic: string,
+  partition: number,
+  broker: number,
+) => LogStats | undefined;
 
 type AskAll<Request, Response> = (
   request: Request,
 ) => Promise<{ readonly answers: ReadonlyMap<number, Response>; readonly isComplete: boolean }>;
 
-export interface OverviewDeps extends Known, OverloadDeps {
+export interface ClusterOverviewDeps extends TopicLookupDeps, OverloadDeps {
   readonly brokerCalls: BrokerCalls;
-  readonly brokerSettings: BrokerSettings;
+  readonly brokerSettings: BrokerSettingsService;
   readonly threadBudget: ThreadBudget;
   readonly expiry: ExpiryClock;
   readonly logs: LogDirs;
-  readonly groups: GroupHost;
+  readonly groups: GroupCoordinatorAccess;
   readonly lagHistory: LagHistory;
   readonly wrongClocks: () => readonly WrongClock[];
 }
 
-export class Overview {
-  readonly #deps: OverviewDeps;
+export class ClusterOverview {
+  readonly #deps: ClusterOverviewDeps;
   readonly #logs: AskAll<readonly string[], readonly TopicLogs[]>;
   readonly #resources: AskAll<undefined, ResourceUse>;
   readonly #lags: AskAll<string | undefined, readonly GroupLag[]>;
   readonly #offsets: AskAll<string, readonly GroupOffset[]>;
   readonly #settings: BrokerCall<BrokerId, readonly DescribedBrokerSetting[]>;
 
-  constructor(deps: OverviewDeps) {
+  constructor(deps: ClusterOverviewDeps) {
     this.#deps = deps;
     this.#logs = this.#define(OVERVIEW_LOGS, async (topics) => logsHere(deps, topics));
     this.#resources = this.#define(OVERVIEW_DISKS, async () => ({
       ...diskHere(deps),
-      overloads: overloadsOf(deps),
+      overloads: currentOverloads(deps),
       wrongClocks: deps.wrongClocks(),
     }));
     this.#lags = this.#define(OVERVIEW_LAGS, async (group) => lagsHere(deps, group));
     this.#offsets = this.#define(OVERVIEW_OFFSETS, (topic) => offsetsHere(deps, topic));
     this.#settings = deps.brokerCalls.define(OVERVIEW_SETTINGS, (id) =>
-      deps.brokerSettings.describe(CLUSTER, id),
+      deps.brokerSettings.describe(INTERNAL_CALLER, id),
     );
   }
 
@@ -94,7 +98,7 @@ export class Overview {
    * Collects the offsets and sizes of logs from all brokers. An empty `topics` means all topics
    * that the caller may see.
    */
-  async logs(caller: Caller, topics: readonly string[] = []): Promise<Logs> {
+  async logs(caller: Caller, topics: readonly string[] = []): Promise<LogStatsLookup> {
     const { access } = this.#deps;
     const hasSizes = access.allows(caller, 'describeCluster', 'cluster');
     const isVisible = ([topic]: TopicLogs): boolean =>
@@ -102,7 +106,7 @@ export class Overview {
     const { answers } = await this.#logs(topics);
     // Wait for this client's turn on the event loop. Many requests can share the query above, and
     // processing its result for all of them at once would block other work.
-    await this.#deps.threadBudget.turn(caller, 'overview of logs');
+    await this.#deps.threadBudget.waitForTurn(caller, 'overview of logs');
     const brokers = new Map([...answers].map(([id, all]) => [id, new Map(all.filter(isVisible))]));
     return (topic, partition, broker) => {
       const log = brokers.get(broker)?.get(topic)?.[partition];
@@ -165,7 +169,7 @@ export class Overview {
   }
 
   #define<Request, Response>(
-    declared: Call<Request, Response>,
+    declared: CallDefinition<Request, Response>,
     handler: (request: Request) => Promise<Response>,
   ): AskAll<Request, Response> {
     // These calls get their own stream between brokers (a lane). A missed deadline can close that
@@ -201,9 +205,9 @@ function inRounds<Request, Response>(ask: AskAll<Request, Response>): AskAll<Req
   return join;
 }
 
-const logsHere = ({ logs }: OverviewDeps, topics: readonly string[]): TopicLogs[] =>
+const logsHere = ({ logs }: ClusterOverviewDeps, topics: readonly string[]): TopicLogs[] =>
   logs
-    .describe(CLUSTER, topics)
+    .describe(INTERNAL_CALLER, topics)
     .topics.map(({ topic, partitions }) => [
       topic,
       Object.fromEntries(
@@ -216,8 +220,8 @@ const logsHere = ({ logs }: OverviewDeps, topics: readonly string[]): TopicLogs[
       ),
     ]);
 
-function diskHere({ logs }: OverviewDeps): ResourceUse {
-  const { freeBytes, topics } = logs.describe(CLUSTER, []);
+function diskHere({ logs }: ClusterOverviewDeps): ResourceUse {
+  const { freeBytes, topics } = logs.describe(INTERNAL_CALLER, []);
   return {
     freeBytes,
     usedBytes: topics
@@ -227,14 +231,14 @@ function diskHere({ logs }: OverviewDeps): ResourceUse {
 }
 
 const lagsHere = (
-  { lagHistory: { groups } }: OverviewDeps,
+  { lagHistory: { groups } }: ClusterOverviewDeps,
   group: string | undefined,
 ): GroupLag[] =>
   group === undefined
     ? [...groups.values()].map((lag) => ({ ...lag, history: [] }))
     : [groups.get(group) ?? []].flat();
 
-async function offsetsHere({ groups }: OverviewDeps, topic: string): Promise<GroupOffset[]> {
+async function offsetsHere({ groups }: ClusterOverviewDeps, topic: string): Promise<GroupOffset[]> {
   const listed = (await groups.listHere()).filter(({ type }) => type !== 'share');
   const found = listed.map(async ({ group }) => {
     const offsets = await groups.callHere('fetchOffsets', {

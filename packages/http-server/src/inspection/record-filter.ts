@@ -2,17 +2,17 @@
 import { Buffer } from 'node:buffer';
 import { bytesEqual, utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { guessTypedKey, typedKeyOf } from '@relevo/domain/typed-key';
-import type { Filter } from '@relevo/node/peers/calls/search';
-import { plainText } from '../stateless/record-codec.ts';
-import type { DecodedPart, DecodedRecord } from '../stateless/record-codec.ts';
-import { hasField } from './field-filter.ts';
-import type { Visitor } from './scanner.ts';
+import type { SearchFilter } from '@relevo/node/peers/calls/search';
+import { unquoteJsonString } from '../stateless/record-codec.ts';
+import type { DecodedKeyOrValue, DecodedRecord } from '../stateless/record-codec.ts';
+import { jsonFieldEquals } from './field-filter.ts';
+import type { ScanVisitor } from './scanner.ts';
 
 const BACKSLASH = 0x5c;
 const QUOTE_OR_ESCAPE = /"|\\(?:u[\da-fA-F]{4}|["\\/bfnrt])/g;
 const INTEGER_OR_UUID = /^(-?\d{1,19}|[\da-f-]{36})$/;
 
-export interface Matcher extends Pick<Visitor, 'guard'> {
+export interface RecordMatcher extends Pick<ScanVisitor, 'guard'> {
   /** Whether the record matches. If the filter fails on it, returns a string that says why. */
   readonly matches: (record: DecodedRecord) => boolean | string;
 }
@@ -20,7 +20,7 @@ export interface Matcher extends Pick<Visitor, 'guard'> {
 type Test = (bytes: Uint8Array | undefined) => boolean;
 
 /** Compiles a search filter. Rejects with INVALID_REQUEST for an invalid CEL expression. */
-export async function matcherOf(filter: Filter): Promise<Matcher> {
+export async function compileSearchFilter(filter: SearchFilter): Promise<RecordMatcher> {
   const { key, header, text, ignoreCase, cel, sinceMs = -Infinity, beforeMs = Infinity } = filter;
   const expression =
     cel === undefined ? undefined : (await import('./cel-filter.ts')).compileCel(cel);
@@ -28,8 +28,8 @@ export async function matcherOf(filter: Filter): Promise<Matcher> {
   const isHeaderValue = equalTo(header?.value);
   const hasText = containing(text, ignoreCase);
   const hasTypedKey = typedKeyContaining(text);
-  const matchesParsed: Matcher['matches'] = (record) => {
-    const verdict = filter.field === undefined || hasField(record, filter.field);
+  const matchesParsed: RecordMatcher['matches'] = (record) => {
+    const verdict = filter.field === undefined || jsonFieldEquals(record, filter.field);
     return verdict === true ? (expression?.matches(record) ?? true) : verdict;
   };
   return {
@@ -49,8 +49,8 @@ export async function matcherOf(filter: Filter): Promise<Matcher> {
   };
 }
 
-const textBytes = (part: DecodedPart | undefined): Uint8Array | undefined =>
-  part?.json === undefined ? undefined : Buffer.from(plainText(part.json));
+const textBytes = (part: DecodedKeyOrValue | undefined): Uint8Array | undefined =>
+  part?.json === undefined ? undefined : Buffer.from(unquoteJsonString(part.json));
 
 function equalTo(text: string | undefined): Test {
   if (text === undefined) return () => true;

@@ -7,21 +7,21 @@ import { redriveId } from '@relevo/client-core/work/redrive-id';
 import { RedrivePosition } from '@relevo/client-core/work/redrive-position';
 import type { LiveTopic } from '@relevo/controller/image';
 import { NO_MEMBER } from '@relevo/groups/group-service';
-import type { GroupHost } from '@relevo/node/coordinators/group-host';
+import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import type { OffsetRange } from '@relevo/node/peers/calls/search';
-import type { Pages } from '../stateless/pages.ts';
+import type { RecordPager } from '../stateless/pages.ts';
 import type { Scan } from './scanner.ts';
 
-export interface PositionsDeps {
-  readonly groups: GroupHost;
-  readonly pages: Pages;
+export interface RedrivePositionsDeps {
+  readonly groups: GroupCoordinatorAccess;
+  readonly pages: RecordPager;
 }
 
 /**
  * The offset range of a dead-letter partition whose records may not have been redriven (sent back
  * for another attempt) or discarded yet.
  */
-export interface Backlog {
+export interface RedriveBacklog {
   readonly position: RedrivePosition;
   readonly scan: Scan;
 }
@@ -30,22 +30,22 @@ export interface Backlog {
  * The id of the consumer group whose committed offsets record how far a dead-letter topic has been
  * redriven (sent back for another attempt). `relevo queue redrive` uses the same group id.
  */
-export const positionGroup = (topic: LiveTopic, group: string): string =>
+export const redriveProgressGroupId = (topic: LiveTopic, group: string): string =>
   redriveId(group || `${topic.name}:`);
 
 /**
  * Returns, for each partition of a dead-letter topic, the offset up to which the group's dead
  * letters were redriven (sent back for another attempt), and the remaining range up to the log end.
  */
-export async function backlogsOf(
-  { groups, pages }: PositionsDeps,
+export async function redriveBacklogs(
+  { groups, pages }: RedrivePositionsDeps,
   topic: LiveTopic,
   group: string,
   { requireStable = false }: { readonly requireStable?: boolean } = {},
-): Promise<Backlog[]> {
+): Promise<RedriveBacklog[]> {
   const offsets = await groups.call('fetchOffsets', {
     ...NO_MEMBER,
-    group: positionGroup(topic, group),
+    group: redriveProgressGroupId(topic, group),
     topics: [{ topic: topic.name, partitions: [...topic.partitions.keys()] }],
     requireStable,
   });
@@ -64,7 +64,7 @@ export async function backlogsOf(
  * that is, if a scan's end offset is below the high watermark in `written`. Fetch the high
  * watermarks before the scans' end offsets, or records appended in between would seem hidden.
  */
-export function whatIsHidden(
+export function openTransactionWarning(
   scans: readonly Scan[],
   written: readonly OffsetRange[],
 ): string | undefined {

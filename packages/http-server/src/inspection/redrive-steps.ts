@@ -4,17 +4,17 @@
  * redrive's stored progress.
  */
 import { ApiError } from '@relevo/base/errors';
-import { deadLetterIn } from '@relevo/client-core/work/dead-letter';
+import { parseDeadLetterHeaders } from '@relevo/client-core/work/dead-letter';
 import type { FailedRecord } from '@relevo/client-core/work/job-copy';
 import { matchesError } from '@relevo/client-core/work/redrive-position';
 import type { ErrorFilter } from '@relevo/client-core/work/redrive-position';
 import type { RedriveTargets } from '@relevo/client-core/work/redrive-targets';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import { sizeOf } from '@relevo/services/relay/consumed-messages';
-import { copyOf } from '@relevo/services/relay/decoded-batches';
+import { maxEncodedSize } from '@relevo/services/relay/consumed-messages';
+import { copyRecord } from '@relevo/services/relay/decoded-batches';
 import { PAGE_BYTES } from '../stateless/pages.ts';
-import type { Backlog } from './redrive-positions.ts';
-import type { Scanner } from './scanner.ts';
+import type { RedriveBacklog } from './redrive-positions.ts';
+import type { RecordScanner } from './scanner.ts';
 
 /**
  * To reach the next selected dead letter, a redrive seeks past gaps of more than this many offsets
@@ -31,7 +31,7 @@ const OFFSET_MARKS_MAX = 4;
  * Which dead letters a redrive chooses. If no optional field is set, all letters of the group are
  * chosen.
  */
-export interface Selection {
+export interface RedriveSelection {
   readonly group: string;
   readonly errorId?: string | undefined;
   readonly errorContains?: string | undefined;
@@ -39,21 +39,21 @@ export interface Selection {
 }
 
 /** One batch of dead-letter records to resend, keyed by the topic that they originally came from. */
-export type Step = ReadonlyMap<string, readonly FailedRecord[]>;
+export type RedriveBatch = ReadonlyMap<string, readonly FailedRecord[]>;
 
 export function errorFilterOf({
   errorId,
   errorContains,
   letters,
-}: Omit<Selection, 'group'>): ErrorFilter | undefined {
+}: Omit<RedriveSelection, 'group'>): ErrorFilter | undefined {
   if ([errorId, errorContains, letters].filter((given) => given !== undefined).length > 1)
     throw new ApiError('INVALID_REQUEST', 'give only one of errorId, errorContains and letters');
   if (errorId !== undefined) return `=${errorId}`;
   return errorContains === undefined ? undefined : `~${errorContains}`;
 }
 
-export class RedriveSteps {
-  readonly #backlog: Backlog;
+export class RedriveBatches {
+  readonly #backlog: RedriveBacklog;
   readonly #group: string;
   readonly #filter: ErrorFilter | undefined;
   readonly #offsets: readonly number[] | undefined;
@@ -61,12 +61,12 @@ export class RedriveSteps {
    * The offset of the first dead-letter record that was skipped instead of resent. The committed
    * offset must not advance past it, so that the record can still be resent later.
    */
-  #firstLeft: number | undefined;
+  #firstSkipped: number | undefined;
   readonly #targets: RedriveTargets;
   /** Whether a dead-letter record was selected for resending, but could not be sent to its original topic. */
   #hasWithheld = false;
 
-  constructor(backlog: Backlog, selection: Selection, targets: RedriveTargets) {
+  constructor(backlog: RedriveBacklog, selection: RedriveSelection, targets: RedriveTargets) {
     const { scan, position } = backlog;
     this.#targets = targets;
     this.#backlog = backlog;
@@ -84,9 +84,9 @@ export class RedriveSteps {
   }
 
   async next(
-    scanner: Scanner,
+    scanner: RecordScanner,
     { limit, untilMs }: Record<'limit' | 'untilMs', number>,
-  ): Promise<Step> {
+  ): Promise<RedriveBatch> {
     const { scan, position } = this.#backlog;
     const filter = this.#filter;
     const step = new Map<string, FailedRecord[]>();
@@ -94,25 +94,25 @@ export class RedriveSteps {
     let bytes = 0;
     const visit = (record: ConsumedRecord): boolean => {
       const { offset } = record;
-      if (this.#firstLeft !== undefined && this.#nextCandidate(offset) - offset > GAP_MAX)
+      if (this.#firstSkipped !== undefined && this.#nextCandidate(offset) - offset > GAP_MAX)
         return false;
-      const letter = deadLetterIn(record);
+      const letter = parseDeadLetterHeaders(record);
       if (letter?.group !== this.#group || position.isSettled(offset, letter)) return true;
       const isChosen =
         this.#offsets?.includes(offset) ?? (filter === undefined || matchesError(filter, letter));
       if (!isChosen || !this.#targets.admit(letter)) {
         this.#hasWithheld ||= isChosen;
-        this.#firstLeft ??= offset;
+        this.#firstSkipped ??= offset;
         return true;
       }
-      const { key, value, headers } = copyOf({ ...record, headers: letter.headers });
+      const { key, value, headers } = copyRecord({ ...record, headers: letter.headers });
       const jobs = step.get(letter.topic) ?? [];
       jobs.push({ ...letter, key, value, headers });
       step.set(letter.topic, jobs);
-      bytes += sizeOf(record);
+      bytes += maxEncodedSize(record);
       return taken.push(offset) < limit && bytes < PAGE_BYTES;
     };
-    if (this.#firstLeft !== undefined) scan.to = this.#nextCandidate(scan.to);
+    if (this.#firstSkipped !== undefined) scan.to = this.#nextCandidate(scan.to);
     await scanner.scan(scan, { untilMs, visit });
     // Store which dead-letter records were resent. A few are stored as a list of offsets. If there
     // are many, or the scan is unfinished, store "all records that match this filter, up to offset
@@ -124,7 +124,7 @@ export class RedriveSteps {
     )
       position.settleMatching(filter, scan.to);
     else position.settleOffsets(taken);
-    position.settleBefore(this.#firstLeft ?? scan.to);
+    position.settleBefore(this.#firstSkipped ?? scan.to);
     return step;
   }
 

@@ -8,7 +8,7 @@ import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { Crc32c } from '@relevo/base/ports';
-import { copyHeaders } from '@relevo/client-core/work/job-copy';
+import { jobCopyHeaders } from '@relevo/client-core/work/job-copy';
 import type { CopyLink, FailedRecord } from '@relevo/client-core/work/job-copy';
 import { RedriveTargets } from '@relevo/client-core/work/redrive-targets';
 import {
@@ -18,30 +18,30 @@ import {
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { CommitInTransaction, OffsetRefusal } from '@relevo/coordination/groups/group-calls';
-import type { ProducerClaim } from '@relevo/coordination/transactions/transaction-calls';
+import type { ClaimedProducer } from '@relevo/coordination/transactions/transaction-calls';
 import { NO_MEMBER } from '@relevo/groups/group-service';
-import type { GroupHost } from '@relevo/node/coordinators/group-host';
+import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
 import { REDRIVE_COMMIT } from '@relevo/node/peers/calls/groups';
-import type { Leaders } from '@relevo/node/peers/leaders';
-import { CLUSTER } from '@relevo/services/core/access';
-import type { Access } from '@relevo/services/core/access';
+import type { PartitionLeaderCalls } from '@relevo/node/peers/leaders';
+import { INTERNAL_CALLER } from '@relevo/services/core/access';
+import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { withRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import { buildBatch } from '@relevo/services/relay/plain-jobs';
-import { portionsOf } from '@relevo/services/relay/portions';
+import { splitIntoBatches } from '@relevo/services/relay/portions';
 import type { Relay } from '@relevo/services/relay/relay';
-import type { Transactions } from '@relevo/transactions/services/transactions';
-import { atCoordinator } from '../stateless/group-takes.ts';
+import type { TransactionService } from '@relevo/transactions/services/transactions';
+import { defineCoordinatorCall } from '../stateless/group-takes.ts';
 import { checkPartition } from '../stateless/pages.ts';
-import type { Pages } from '../stateless/pages.ts';
-import { backlogsOf, positionGroup } from './redrive-positions.ts';
-import type { Backlog } from './redrive-positions.ts';
-import { RedriveSteps, errorFilterOf } from './redrive-steps.ts';
-import type { Selection, Step } from './redrive-steps.ts';
-import type { Scanner } from './scanner.ts';
+import type { RecordPager } from '../stateless/pages.ts';
+import { redriveBacklogs, redriveProgressGroupId } from './redrive-positions.ts';
+import type { RedriveBacklog } from './redrive-positions.ts';
+import { RedriveBatches, errorFilterOf } from './redrive-steps.ts';
+import type { RedriveSelection, RedriveBatch } from './redrive-steps.ts';
+import type { RecordScanner } from './scanner.ts';
 
 const STEP_RECORDS = 500;
 /**
@@ -51,7 +51,7 @@ const STEP_RECORDS = 500;
 const REQUEST_MS = 5_000;
 const TRANSACTION_MS = 30_000;
 
-export interface Redrive extends Selection {
+export interface RedriveRequest extends RedriveSelection {
   readonly topic: string;
   /** Dead-letter records are resent only to topics that the group consumes, or that are listed here. */
   readonly to?: readonly string[] | undefined;
@@ -62,45 +62,45 @@ export interface Redrive extends Selection {
   readonly execute: boolean;
 }
 
-export interface Redriven {
+export interface RedriveResult {
   readonly topics: readonly { readonly topic: string; readonly count: number }[];
-  readonly withheld?: Redriven['topics'];
+  readonly withheld?: RedriveResult['topics'];
   readonly isComplete: boolean;
   /** In a preview: for each partition, the offset before which it has counted. */
   readonly ends?: readonly number[];
 }
 
-export interface RedrivesDeps extends RetryDeps {
+export interface RedriveServiceDeps extends RetryDeps {
   readonly image: () => ClusterImage;
   readonly crc32c: Crc32c;
-  readonly access: Access;
-  readonly pages: Pages;
-  readonly scanner: Scanner;
+  readonly access: AccessControl;
+  readonly pages: RecordPager;
+  readonly scanner: RecordScanner;
   readonly relay: Relay;
-  readonly leaders: Leaders;
-  readonly groups: GroupHost;
+  readonly leaders: PartitionLeaderCalls;
+  readonly groups: GroupCoordinatorAccess;
   readonly queues: QueueAdmin;
-  readonly transactions: Transactions;
+  readonly transactions: TransactionService;
   readonly brokerCalls: BrokerCalls;
 }
 
-export class Redrives {
-  readonly #deps: RedrivesDeps;
+export class RedriveService {
+  readonly #deps: RedriveServiceDeps;
   /** The latest redrive (resend of dead letters) per transactional id. The next one waits for this promise. */
   readonly #latest = new Map<string, Promise<unknown>>();
   readonly #commitPosition: (commit: CommitInTransaction) => Promise<readonly OffsetRefusal[]>;
 
-  constructor(deps: RedrivesDeps) {
+  constructor(deps: RedriveServiceDeps) {
     this.#deps = deps;
-    this.#commitPosition = atCoordinator(deps, REDRIVE_COMMIT, (commit) =>
-      deps.transactions.commitOffsets(CLUSTER, commit, {
+    this.#commitPosition = defineCoordinatorCall(deps, REDRIVE_COMMIT, (commit) =>
+      deps.transactions.commitOffsets(INTERNAL_CALLER, commit, {
         transactionalId: commit.group,
         adds: true,
       }),
     );
   }
 
-  async run(caller: Caller, request: Redrive): Promise<Redriven> {
+  async run(caller: Caller, request: RedriveRequest): Promise<RedriveResult> {
     const { access, pages, image } = this.#deps;
     const topic = await pages.open(caller, request.topic);
     for (const { partition } of request.letters ?? []) checkPartition(topic, partition);
@@ -111,7 +111,7 @@ export class Redrives {
         `choosing among dead letters needs metadata.version ${REDRIVE_MARKS_LEVEL}: finish the upgrade of all nodes first`,
       );
     if (!request.execute) return this.#steps(topic, request);
-    const id = positionGroup(topic, request.group);
+    const id = redriveProgressGroupId(topic, request.group);
     access.check(caller, 'commitOffsets', 'transactionalId', id);
     access.check(caller, 'commitOffsets', 'group', id);
     const progress = { settled: 0 };
@@ -119,7 +119,7 @@ export class Redrives {
       caller,
       request.discards === true ? 'discardDeadLetters' : 'redrive',
       request,
-      this.#inTurn(id, () => this.#execute(caller, topic, request, progress))
+      this.#serialized(id, () => this.#execute(caller, topic, request, progress))
         .catch(explain)
         .catch((cause: unknown) => {
           throw withProgress(cause, request, progress.settled);
@@ -131,7 +131,7 @@ export class Redrives {
    * Runs redrives (resends of dead letters) that use the same transactional id one after the other
    * on this broker. Run concurrently, they would fence each other.
    */
-  async #inTurn(id: string, work: () => Promise<Redriven>): Promise<Redriven> {
+  async #serialized(id: string, work: () => Promise<RedriveResult>): Promise<RedriveResult> {
     const { clock } = this.#deps;
     const untilMs = clock.monotonicMs() + TRANSACTION_MS;
     const outcome = Promise.allSettled([this.#latest.get(id)]).then(() => {
@@ -149,11 +149,11 @@ export class Redrives {
   async #execute(
     caller: Caller,
     topic: LiveTopic,
-    request: Redrive,
+    request: RedriveRequest,
     progress: { settled: number },
-  ): Promise<Redriven> {
+  ): Promise<RedriveResult> {
     const { transactions, queues } = this.#deps;
-    const transactionalId = positionGroup(topic, request.group);
+    const transactionalId = redriveProgressGroupId(topic, request.group);
     const init = {
       transactionalId,
       timeoutMs: Math.min(TRANSACTION_MS, transactions.defaultTimeoutMs),
@@ -213,9 +213,9 @@ export class Redrives {
    */
   async #steps(
     topic: LiveTopic,
-    request: Redrive,
-    write?: (step: Step, backlog: Backlog) => Promise<void>,
-  ): Promise<Redriven> {
+    request: RedriveRequest,
+    write?: (step: RedriveBatch, backlog: RedriveBacklog) => Promise<void>,
+  ): Promise<RedriveResult> {
     const { clock, scanner } = this.#deps;
     const backlogs = await this.#backlogs(topic, request);
     const targets = await withRetries(this.#deps, () => this.#targets(request));
@@ -223,7 +223,7 @@ export class Redrives {
     let left = request.limit ?? Infinity;
     let isComplete = true;
     for (const backlog of backlogs) {
-      const steps = new RedriveSteps(backlog, request, targets);
+      const steps = new RedriveBatches(backlog, request, targets);
       while (!steps.isDone && left > 0 && clock.monotonicMs() < untilMs) {
         const { hasMarks } = backlog.position;
         const limit = Math.min(left, write ? STEP_RECORDS : Infinity);
@@ -239,11 +239,11 @@ export class Redrives {
     return { ...targets.counts, isComplete, ...(write === undefined && { ends }) };
   }
 
-  async #targets({ group, discards, to = [] }: Redrive): Promise<RedriveTargets> {
+  async #targets({ group, discards, to = [] }: RedriveRequest): Promise<RedriveTargets> {
     const { access, queues, groups } = this.#deps;
     if (discards === true || access.mode !== 'enforce') return new RedriveTargets('all');
     if (group === '') return new RedriveTargets(to);
-    const ofQueue = await queues.offsets(CLUSTER, group);
+    const ofQueue = await queues.offsets(INTERNAL_CALLER, group);
     const read =
       ofQueue.length > 0
         ? ofQueue
@@ -253,7 +253,7 @@ export class Redrives {
 
   async #write(
     caller: Caller,
-    writer: ProducerClaim,
+    writer: ClaimedProducer,
     name: string,
     jobs: readonly FailedRecord[],
   ): Promise<CopyLink[]> {
@@ -267,9 +267,12 @@ export class Redrives {
     } as const;
     const sequences = new Map<number, number>();
     const layout = relay.producer.layoutOf(topic);
-    const records = jobs.map((job) => ({ ...job, headers: copyHeaders(job, layout.batchBytes) }));
+    const records = jobs.map((job) => ({
+      ...job,
+      headers: jobCopyHeaders(job, layout.batchBytes),
+    }));
     const links: CopyLink[] = [];
-    for (const portion of portionsOf(name, records, layout)) {
+    for (const portion of splitIntoBatches(name, records, layout)) {
       const at = { topicId: topic.id, partition: portion.partition };
       const baseSequence = sequences.get(at.partition) ?? 0;
       sequences.set(at.partition, baseSequence + portion.records.length);
@@ -293,9 +296,12 @@ export class Redrives {
     return links;
   }
 
-  async #backlogs(topic: LiveTopic, { group, execute, ends }: Redrive): Promise<Backlog[]> {
+  async #backlogs(
+    topic: LiveTopic,
+    { group, execute, ends }: RedriveRequest,
+  ): Promise<RedriveBacklog[]> {
     const backlogs = await withRetries(this.#deps, () =>
-      backlogsOf(this.#deps, topic, group, { requireStable: execute }),
+      redriveBacklogs(this.#deps, topic, group, { requireStable: execute }),
     );
     if (ends === undefined) return backlogs;
     return backlogs.map(({ position, scan }) => ({
@@ -306,7 +312,7 @@ export class Redrives {
 }
 
 /** Adds to the error of a redrive what its earlier transactions have done, because that stays done. */
-function withProgress(cause: unknown, { discards }: Redrive, settled: number): unknown {
+function withProgress(cause: unknown, { discards }: RedriveRequest, settled: number): unknown {
   if (settled === 0 || !(cause instanceof ApiError)) return cause;
   const letters = settled === 1 ? '1 dead letter was' : `${settled} dead letters were`;
   const done = `before that, ${letters} ${discards === true ? 'discarded' : 'sent back'}`;

@@ -10,14 +10,14 @@ import { sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { partitionImage } from '@relevo/controller/metadata/partition-image';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import type { Skipped } from '@relevo/node/peers/calls/search';
-import type { FetchedBatches, Leaders } from '@relevo/node/peers/leaders';
-import type { ReadEnd } from '@relevo/services/core/fetches';
-import type { Produces } from '@relevo/services/core/produces';
+import type { SkippedRange } from '@relevo/node/peers/calls/search';
+import type { FetchedBatches, PartitionLeaderCalls } from '@relevo/node/peers/leaders';
+import type { ReadIsolation } from '@relevo/services/core/fetches';
+import type { ProduceRequestHandler } from '@relevo/services/core/produces';
 import type { PartitionAddress } from '@relevo/services/core/topics';
 import { BatchDecoder } from '@relevo/services/relay/decoded-batches';
 import type { BatchDecoderDeps } from '@relevo/services/relay/decoded-batches';
-import { merged, skip } from '../stateless/skipped.ts';
+import { mergeSkippedRanges, skippedRange } from '../stateless/skipped.ts';
 
 const READ_BYTES = 512 * 1024;
 const SLICE_MS = 10;
@@ -40,10 +40,10 @@ export interface Scan extends PartitionAddress {
   to: number;
   bytes: number;
   /** Default: `stable`, which leaves out open and aborted transactions. */
-  readonly upTo?: ReadEnd | undefined;
+  readonly upTo?: ReadIsolation | undefined;
 }
 
-export interface Visitor {
+export interface ScanVisitor {
   /**
    * The deadline of the scan, on the monotonic clock. The first time slice runs anyway, so that
    * every call makes progress.
@@ -51,7 +51,7 @@ export interface Visitor {
   readonly untilMs: number;
   /** Called for each record. Returns false to stop the scan after this record. */
   readonly visit: (record: ConsumedRecord) => boolean;
-  readonly onSkipped?: (parts: readonly Skipped[]) => void;
+  readonly onSkipped?: (parts: readonly SkippedRange[]) => void;
   /**
    * An optional hook that converts records, for example by schema decoding, before the scan visits
    * them. It may stop after `budgetMs` and return only the first records, but at least one.
@@ -67,26 +67,26 @@ interface Decoded {
   readonly records: readonly ConsumedRecord[];
   /** The offset at which the next read continues. */
   readonly next: number;
-  readonly skipped: readonly Skipped[];
+  readonly skipped: readonly SkippedRange[];
 }
 
 /** Thrown when a scan's record filter was aborted for running too long. Its partial results are invalid. */
-export class Interrupted extends ApiError {}
+export class FilterTimeoutError extends ApiError {}
 
-export interface ScannerDeps extends BatchDecoderDeps {
+export interface RecordScannerDeps extends BatchDecoderDeps {
   readonly clock: Clock;
   readonly image: () => ClusterImage;
-  readonly leaders: Leaders;
-  readonly produces: Pick<Produces, 'lastArrivalMs'>;
+  readonly leaders: PartitionLeaderCalls;
+  readonly produces: Pick<ProduceRequestHandler, 'lastArrivalMs'>;
 }
 
-export class Scanner {
-  readonly #deps: ScannerDeps;
+export class RecordScanner {
+  readonly #deps: RecordScannerDeps;
   readonly #decoder: BatchDecoder;
   #readyMs = 0;
   #scans = 0;
 
-  constructor(deps: ScannerDeps) {
+  constructor(deps: RecordScannerDeps) {
     this.#deps = deps;
     this.#decoder = new BatchDecoder(deps);
   }
@@ -95,7 +95,7 @@ export class Scanner {
    * Passes records to the visitor, from the offset that the scan has reached (`scan.to`) up to
    * `scan.end`. Returns false if the visitor has stopped the scan, or the scan has run out of time.
    */
-  async scan(scan: Scan, visitor: Visitor): Promise<boolean> {
+  async scan(scan: Scan, visitor: ScanVisitor): Promise<boolean> {
     if (this.#scans >= SCANS_MAX)
       throw new ApiError(
         'THROTTLED',
@@ -114,7 +114,7 @@ export class Scanner {
   async read(
     { topicId, partition }: PartitionAddress,
     offset: number,
-    upTo: ReadEnd,
+    upTo: ReadIsolation,
     maxBytes = 1,
   ): Promise<FetchedBatches> {
     const at = { topicId, partition, offset, maxBytes, lastEpoch: undefined, damaged: false };
@@ -163,7 +163,7 @@ export class Scanner {
       );
     const aborted = batches.flatMap(({ isAborted, nextOffset }, at) =>
       isAborted
-        ? skip(
+        ? skippedRange(
             'aborted',
             fetched.partition,
             batches[at - 1]?.nextOffset ?? from,
@@ -172,7 +172,7 @@ export class Scanner {
         : [],
     );
     return {
-      skipped: merged(aborted),
+      skipped: mergeSkippedRanges(aborted),
       records: batches.flatMap(({ records }) => records),
       next: batches.at(-1)?.nextOffset ?? from,
     };
@@ -189,16 +189,16 @@ export class Scanner {
 
   async #step(
     scan: Scan,
-    { untilMs, visit, onSkipped, prepare, guard = (slice) => slice() }: Visitor,
+    { untilMs, visit, onSkipped, prepare, guard = (slice) => slice() }: ScanVisitor,
   ): Promise<boolean> {
     const { clock } = this.#deps;
     // Scans pause after each read to limit their CPU use. Cap that pause by the size of the read: a
     // small read that took long was only waiting for the leader.
-    const fetched = await this.inTurn(
+    const fetched = await this.throttled(
       () => this.#readNext(scan),
       ({ batches }) => Math.min(1, batches.length / READ_BYTES),
     );
-    const { records, next, skipped } = await this.inTurn(() => this.#decodeNext(scan, fetched));
+    const { records, next, skipped } = await this.throttled(() => this.#decodeNext(scan, fetched));
     onSkipped?.(skipped);
     let at = 0;
     let shouldContinue = true;
@@ -219,8 +219,8 @@ export class Scanner {
     };
     do {
       if (prepare && at === first + ready.length)
-        [ready, first] = [await this.inTurn(() => prepare(records.slice(at), SLICE_MS)), at];
-      await this.inTurn(async () => guard(slice));
+        [ready, first] = [await this.throttled(() => prepare(records.slice(at), SLICE_MS)), at];
+      await this.throttled(async () => guard(slice));
       scan.to = Math.min(scan.end, records[at]?.offset ?? next);
       shouldContinue &&= clock.monotonicMs() < untilMs;
     } while (shouldContinue && at < records.length);
@@ -231,7 +231,7 @@ export class Scanner {
    * Runs `work`, and then pauses all scans in proportion to its duration, to limit their CPU use.
    * `sizeOf` lowers the maximum pause for a small result: 0.5 halves it, for example.
    */
-  async inTurn<Result>(
+  async throttled<Result>(
     work: () => Promise<Result>,
     sizeOf: (result: Result) => number = () => 1,
   ): Promise<Result> {

@@ -9,56 +9,56 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
 import type { LiveTopic } from '@relevo/controller/image';
 import { guessTypedKey } from '@relevo/domain/typed-key';
-import { EARLIEST } from '@relevo/groups/log-offsets';
-import type { LogOffsets } from '@relevo/groups/log-offsets';
+import { EARLIEST_TIMESTAMP } from '@relevo/groups/log-offsets';
+import type { LogOffsetLookup } from '@relevo/groups/log-offsets';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
 import type {
-  Covered,
-  Found,
-  LeaderSearch,
+  SearchCoverage,
+  SearchResult,
+  LeaderSearchRequest,
   SearchRequest,
-  Skipped,
+  SkippedRange,
 } from '@relevo/node/peers/calls/search';
-import { OLD_SEARCH, SEARCH } from '@relevo/node/peers/calls/search';
+import { LEGACY_SEARCH_CALL, SEARCH_CALL } from '@relevo/node/peers/calls/search';
 import { partitionForKey } from '@relevo/record/murmur2';
-import type { Access } from '@relevo/services/core/access';
+import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import type { Reservation } from '@relevo/services/core/memory-pool';
-import { sizeOf } from '@relevo/services/relay/consumed-messages';
-import { copyOf } from '@relevo/services/relay/decoded-batches';
+import type { MemoryReservation } from '@relevo/services/core/memory-pool';
+import { maxEncodedSize } from '@relevo/services/relay/consumed-messages';
+import { copyRecord } from '@relevo/services/relay/decoded-batches';
 import { PAGE_BYTES, checkPartition } from '../stateless/pages.ts';
 import { jsonBytesOf } from '../stateless/record-codec.ts';
-import type { DecodedRecord, RecordCodec } from '../stateless/record-codec.ts';
-import { merged, skip } from '../stateless/skipped.ts';
-import { matcherOf } from './record-filter.ts';
-import { Interrupted } from './scanner.ts';
-import type { Scanner, Visitor } from './scanner.ts';
+import type { DecodedRecord, SchemaRecordCodec } from '../stateless/record-codec.ts';
+import { mergeSkippedRanges, skippedRange } from '../stateless/skipped.ts';
+import { compileSearchFilter } from './record-filter.ts';
+import { FilterTimeoutError } from './scanner.ts';
+import type { RecordScanner, ScanVisitor } from './scanner.ts';
 
 /** How long a leader may take to answer, beyond the time budget of the search. */
 const ANSWER_MS = 10_000;
 const ATTEMPTS_MAX = 4;
 
-export interface SearchDeps {
+export interface RecordSearchDeps {
   readonly nodeId: BrokerId;
   readonly clock: Clock;
-  readonly access: Access;
-  readonly recordCodec: RecordCodec;
-  readonly scanner: Scanner;
-  readonly offsets: LogOffsets;
+  readonly access: AccessControl;
+  readonly recordCodec: SchemaRecordCodec;
+  readonly scanner: RecordScanner;
+  readonly offsets: LogOffsetLookup;
   readonly brokerCalls: BrokerCalls;
 }
 
-export class Search {
-  readonly #deps: SearchDeps;
-  readonly #atLeader: BrokerCall<LeaderSearch, Found>;
+export class RecordSearch {
+  readonly #deps: RecordSearchDeps;
+  readonly #atLeader: BrokerCall<LeaderSearchRequest, SearchResult>;
 
-  constructor(deps: SearchDeps) {
+  constructor(deps: RecordSearchDeps) {
     this.#deps = deps;
-    const here = (request: LeaderSearch): Promise<Found> => this.#attempt(request);
+    const here = (request: LeaderSearchRequest): Promise<SearchResult> => this.#attempt(request);
     // Answer OLD_SEARCH, the search RPC of older brokers, but never call it: their implementation
     // can miss matches. Instead, this broker fetches their records and filters them itself.
-    deps.brokerCalls.define(OLD_SEARCH, here, { lane: 'search' });
-    const there = deps.brokerCalls.define(SEARCH, here, { lane: 'search' });
+    deps.brokerCalls.define(LEGACY_SEARCH_CALL, here, { lane: 'search' });
+    const there = deps.brokerCalls.define(SEARCH_CALL, here, { lane: 'search' });
     this.#atLeader = (leader, request, deadlineMs) =>
       there(leader, request, deadlineMs).then(
         (found) =>
@@ -77,8 +77,8 @@ export class Search {
     caller: Caller,
     topic: LiveTopic,
     request: SearchRequest,
-    reservation: Reservation,
-  ): Promise<Omit<Found, 'records'> & { readonly records: readonly DecodedRecord[] }> {
+    reservation: MemoryReservation,
+  ): Promise<Omit<SearchResult, 'records'> & { readonly records: readonly DecodedRecord[] }> {
     this.#deps.access.check(caller, 'fetch', 'topic', topic.name);
     const parts = await Promise.all(
       [...this.#byLeader(topic, request)].map(([leader, covered]) =>
@@ -112,7 +112,7 @@ export class Search {
         .reverse()
         .map(({ partition, offset }) => [partition, offset]),
     );
-    const sum = (pick: (part: Found) => number): number =>
+    const sum = (pick: (part: SearchResult) => number): number =>
       parts.reduce((total, part) => total + pick(part), 0);
     return {
       records,
@@ -120,7 +120,7 @@ export class Search {
         ...range,
         to: firstLeft.get(range.partition) ?? range.to,
       })),
-      skipped: merged(parts.flatMap((part) => part.skipped)),
+      skipped: mergeSkippedRanges(parts.flatMap((part) => part.skipped)),
       scannedRecords: sum((part) => part.scannedRecords),
       scannedBytes: sum((part) => part.scannedBytes),
       celErrors: sum((part) => part.celErrors),
@@ -138,12 +138,12 @@ export class Search {
   #byLeader(
     topic: LiveTopic,
     { covered, filter: { key } }: SearchRequest,
-  ): ReadonlyMap<BrokerId, readonly Covered[]> {
+  ): ReadonlyMap<BrokerId, readonly SearchCoverage[]> {
     const likely =
       key === undefined ? -1 : partitionForKey(utf8Encode(key), topic.partitions.length);
     // Always include this broker, so that the filter is validated even if there is nothing to
     // search.
-    const byLeader = new Map<BrokerId, Covered[]>([[this.#deps.nodeId, []]]);
+    const byLeader = new Map<BrokerId, SearchCoverage[]>([[this.#deps.nodeId, []]]);
     for (const range of covered.filter(({ to, end }) => to < end)) {
       checkPartition(topic, range.partition);
       const leader = topic.partitions[range.partition]?.leader ?? NO_BROKER;
@@ -159,21 +159,21 @@ export class Search {
    * Searches on this broker, and retries if the time limit for the CEL filter expression interrupts
    * the search. A stalled machine can trip that limit too, but not on every attempt.
    */
-  #attempt(request: LeaderSearch, attempt = 1): Promise<Found> {
-    return this.#here(request).catch((error: unknown) => {
-      if (!(error instanceof Interrupted) || attempt === ATTEMPTS_MAX) throw error;
+  #attempt(request: LeaderSearchRequest, attempt = 1): Promise<SearchResult> {
+    return this.#searchLocally(request).catch((error: unknown) => {
+      if (!(error instanceof FilterTimeoutError) || attempt === ATTEMPTS_MAX) throw error;
       return this.#attempt(request, attempt + 1);
     });
   }
 
-  async #here(request: LeaderSearch): Promise<Found> {
+  async #searchLocally(request: LeaderSearchRequest): Promise<SearchResult> {
     const { topic, topicId, filter, covered, limit, budgetMs, decodeAs } = request;
     const { clock, scanner, offsets, recordCodec } = this.#deps;
-    const prepare: Visitor['prepare'] =
+    const prepare: ScanVisitor['prepare'] =
       decodeAs &&
       ((records, ms) =>
         recordCodec.decode(decodeAs, records, { topic, decode: true, budgetMs: ms }));
-    const { matches, guard } = await scanner.inTurn(() => matcherOf(filter));
+    const { matches, guard } = await scanner.throttled(() => compileSearchFilter(filter));
     const untilMs = clock.monotonicMs() + budgetMs;
     const found = { ...nothingIn([]), decodeErrors: 0 };
     let bytes = 0;
@@ -186,12 +186,12 @@ export class Search {
       if (verdict === true) {
         const { decoded: _, ...stored } = record;
         // The record is copied, because a view would keep the whole read buffer in memory.
-        found.records.push(copyOf(stored));
-        bytes += sizeOf(record) + jsonBytesOf(record);
+        found.records.push(copyRecord(stored));
+        bytes += maxEncodedSize(record) + jsonBytesOf(record);
       } else if (verdict !== false && found.celErrors++ === 0) found.celError = verdict;
       return found.records.length < limit && bytes < PAGE_BYTES;
     };
-    const onSkipped = (parts: readonly Skipped[]): void => void found.skipped.push(...parts);
+    const onSkipped = (parts: readonly SkippedRange[]): void => void found.skipped.push(...parts);
     for (const range of covered) {
       const scan = { ...range, topicId, bytes: 0 };
       const shouldContinue = await scanner
@@ -201,8 +201,11 @@ export class Search {
           scan.error = messageOf(error);
           // Retention has deleted the next records of the scan: skip to the start of the log.
           if (error.code === 'OFFSET_OUT_OF_RANGE') {
-            const start = Math.min(scan.end, await offsets.find(topic, range.partition, EARLIEST));
-            onSkipped(skip('deleted', range.partition, scan.to, start));
+            const start = Math.min(
+              scan.end,
+              await offsets.find(topic, range.partition, EARLIEST_TIMESTAMP),
+            );
+            onSkipped(skippedRange('deleted', range.partition, scan.to, start));
             scan.to = Math.max(scan.to, start);
           }
           return clock.monotonicMs() < untilMs;
@@ -224,7 +227,7 @@ const decodeErrorOf = ({ key, decoded }: DecodedRecord): string | undefined =>
   decoded?.value?.error ??
   (key && decoded?.key?.error && !guessTypedKey(key) ? decoded.key.error : undefined);
 
-const nothingIn = (covered: Covered[]): Found => ({
+const nothingIn = (covered: SearchCoverage[]): SearchResult => ({
   records: [],
   covered,
   skipped: [],

@@ -9,7 +9,7 @@ import type { ClusterEvent, EventKind } from '@relevo/node/peers/calls/inspectio
 const EVENTS_MAX = 500;
 const TOGETHER_MS = 3_000;
 
-export interface ToldEvent {
+export interface DescribedEvent {
   readonly timeMs: number;
   readonly level: 'info' | 'good' | 'warning' | 'bad';
   readonly text: string;
@@ -22,7 +22,7 @@ const moved = (count: number, more = ''): string =>
   count === 0 ? '' : `; ${some(count, 'leader')} moved${more}`;
 
 const WORDS: Readonly<
-  Record<EventKind, readonly [ToldEvent['level'], (event: ClusterEvent) => string]>
+  Record<EventKind, readonly [DescribedEvent['level'], (event: ClusterEvent) => string]>
 > = {
   died: [
     'bad',
@@ -53,12 +53,12 @@ const WORDS: Readonly<
   moved: ['info', ({ count }) => `${some(count, 'move')} ended`],
 };
 
-export function tell(event: ClusterEvent): ToldEvent {
+export function describeEvent(event: ClusterEvent): DescribedEvent {
   const [level, words] = WORDS[event.kind];
   return { timeMs: event.timeMs, level, text: words(event) };
 }
 
-export class Timeline {
+export class EventTimeline {
   /** When the connection to each broker was lost, by broker id. This dates a crash better than its fencing does. */
   readonly lostMs: Map<number, number> = new Map();
   readonly #wallMs: () => number;

@@ -6,9 +6,9 @@ import { TOPOLOGY_SUFFIX } from '@relevo/domain/stream-topology';
 import type { GroupAdmin } from '@relevo/groups/group-admin';
 import type { GroupService } from '@relevo/groups/group-service';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
-import { CLUSTER, type Known } from '@relevo/services/core/access';
+import { INTERNAL_CALLER, type TopicLookupDeps } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import type { Overview } from './overview.ts';
+import type { ClusterOverview } from './overview.ts';
 
 const GROUPS_AT_ONCE = 32;
 
@@ -19,8 +19,8 @@ interface TopicConsumer extends TotalLag {
   readonly members: number;
 }
 
-export interface TopicConsumersDeps extends Known {
-  readonly overview: Overview;
+export interface TopicConsumersDeps extends TopicLookupDeps {
+  readonly overview: ClusterOverview;
   readonly groupService: GroupService;
   readonly groupAdmin: GroupAdmin;
   readonly queues: QueueAdmin;
@@ -42,7 +42,7 @@ export class TopicConsumers {
     access.check(caller, 'describeGroup', 'topic', topic);
     const [{ groups, missingBrokers }, measured, { offsets }] = await Promise.all([
       groupService.list(caller),
-      overview.lags(CLUSTER),
+      overview.lags(INTERNAL_CALLER),
       overview.offsetsIn(topic),
     ]);
     const committed = new Set(offsets.map(({ group }) => group));
@@ -86,10 +86,10 @@ export class TopicConsumers {
   async #lagIn(topic: string, group: string, type: string): Promise<readonly PartitionLag[]> {
     const { groupAdmin, queues } = this.#deps;
     if (type !== 'share')
-      return (await groupAdmin.describe(CLUSTER, group)).partitions.filter(
+      return (await groupAdmin.describe(INTERNAL_CALLER, group)).partitions.filter(
         (at) => at.topic === topic,
       );
-    const read = (await queues.offsets(CLUSTER, group)).find((at) => at.topic === topic);
+    const read = (await queues.offsets(INTERNAL_CALLER, group)).find((at) => at.topic === topic);
     // A share group's lag is an upper bound: it counts all offsets that the group has not reached,
     // including those without a record to deliver.
     return read?.partitions.map(({ lag }) => (lag < 0 ? {} : { lag, maxLag: lag })) ?? [];

@@ -1,43 +1,43 @@
 /** Creates the services for HTTP clients, which may send each request to a different broker. */
-import type { Component } from '@relevo/node/component';
-import type { KeyedSends } from '@relevo/services/relay/keyed-sends';
-import { GroupLeases } from './group-leases.ts';
-import type { GroupLeasesDeps } from './group-leases.ts';
-import { GroupTakes } from './group-takes.ts';
-import type { GroupTakesDeps } from './group-takes.ts';
-import { JobTakes } from './job-takes.ts';
-import type { JobTakesDeps } from './job-takes.ts';
-import { Pages } from './pages.ts';
-import type { PagesDeps } from './pages.ts';
-import { Purges } from './purges.ts';
-import type { PurgesDeps } from './purges.ts';
-import { RecordCodec } from './record-codec.ts';
-import type { RecordCodecDeps } from './record-codec.ts';
+import type { NodeComponent } from '@relevo/node/component';
+import type { IdempotentSends } from '@relevo/services/relay/keyed-sends';
+import { GroupOffsetLeases } from './group-leases.ts';
+import type { GroupOffsetLeasesDeps } from './group-leases.ts';
+import { HttpGroupConsumer } from './group-takes.ts';
+import type { HttpGroupConsumerDeps } from './group-takes.ts';
+import { HttpQueueWorker } from './job-takes.ts';
+import type { HttpQueueWorkerDeps } from './job-takes.ts';
+import { RecordPager } from './pages.ts';
+import type { RecordPagerDeps } from './pages.ts';
+import { TopicPurger } from './purges.ts';
+import type { TopicPurgerDeps } from './purges.ts';
+import { SchemaRecordCodec } from './record-codec.ts';
+import type { SchemaRecordCodecDeps } from './record-codec.ts';
 
 export interface StatelessServices {
-  readonly recordCodec: RecordCodec;
-  readonly pages: Pages;
-  readonly purges: Purges;
-  readonly keyedSends: KeyedSends;
-  readonly groupTakes: GroupTakes;
-  readonly jobTakes: JobTakes;
+  readonly recordCodec: SchemaRecordCodec;
+  readonly pages: RecordPager;
+  readonly purges: TopicPurger;
+  readonly keyedSends: IdempotentSends;
+  readonly groupTakes: HttpGroupConsumer;
+  readonly jobTakes: HttpQueueWorker;
 }
 
 type Deps = Pick<StatelessServices, 'keyedSends'> &
-  GroupLeasesDeps &
-  GroupTakesDeps &
-  JobTakesDeps &
-  PagesDeps &
-  PurgesDeps &
-  RecordCodecDeps;
+  GroupOffsetLeasesDeps &
+  HttpGroupConsumerDeps &
+  HttpQueueWorkerDeps &
+  RecordPagerDeps &
+  TopicPurgerDeps &
+  SchemaRecordCodecDeps;
 
-export function createStateless(
+export function createStatelessServices(
   deps: Omit<Deps, 'pages' | 'leases' | 'recordCodec'>,
-): StatelessServices & { readonly component: Component } {
-  const recordCodec = new RecordCodec(deps);
-  const pages = new Pages({ ...deps, recordCodec });
-  const leases = new GroupLeases(deps);
-  const jobTakes = new JobTakes({ ...deps, recordCodec });
+): StatelessServices & { readonly component: NodeComponent } {
+  const recordCodec = new SchemaRecordCodec(deps);
+  const pages = new RecordPager({ ...deps, recordCodec });
+  const leases = new GroupOffsetLeases(deps);
+  const jobTakes = new HttpQueueWorker({ ...deps, recordCodec });
   const stop = (): void => {
     jobTakes.stop();
     leases.stop();
@@ -45,10 +45,10 @@ export function createStateless(
   return {
     recordCodec,
     pages,
-    purges: new Purges({ ...deps, pages }),
+    purges: new TopicPurger({ ...deps, pages }),
     jobTakes,
     keyedSends: deps.keyedSends,
-    groupTakes: new GroupTakes({ ...deps, pages, leases }),
+    groupTakes: new HttpGroupConsumer({ ...deps, pages, leases }),
     component: { name: 'services without a connection', stop },
   };
 }

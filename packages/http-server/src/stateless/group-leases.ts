@@ -9,28 +9,28 @@ import { partitionName } from '@relevo/base/ids';
 import type { TimerHandle, Timers } from '@relevo/base/ports';
 import type { ReportSizes, StateBudgets } from '@relevo/base/state-budgets';
 import { NO_MEMBER } from '@relevo/groups/group-service';
-import type { GroupHost } from '@relevo/node/coordinators/group-host';
+import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import type {
-  Committed,
+  CommittedPosition,
   GroupProgress,
-  InGroup,
-  Span,
-  Taken,
+  GroupTopicRef,
+  PartitionSpan,
+  TakenRanges,
 } from '@relevo/node/peers/calls/stateless';
 
 /** The estimated heap memory of one partition lease, including its timer. */
 const LEASE_BYTES = 700;
 
-export interface GroupLeasesDeps {
+export interface GroupOffsetLeasesDeps {
   readonly stateBudgets: StateBudgets;
   readonly timers: Timers;
-  readonly groups: Pick<GroupHost, 'callHere'>;
+  readonly groups: Pick<GroupCoordinatorAccess, 'callHere'>;
 }
 
-type Offsets = ReadonlyMap<number, Committed & { readonly metadata: string }>;
+type Offsets = ReadonlyMap<number, CommittedPosition & { readonly metadata: string }>;
 
-export class GroupLeases {
-  readonly #deps: GroupLeasesDeps;
+export class GroupOffsetLeases {
+  readonly #deps: GroupOffsetLeasesDeps;
   readonly #reportSizes: ReportSizes;
   /**
    * The leases that reserve a partition's next records for one HTTP client. The map key includes
@@ -42,12 +42,12 @@ export class GroupLeases {
     { readonly id: string; readonly timer: TimerHandle | undefined }
   >();
 
-  constructor(deps: GroupLeasesDeps) {
+  constructor(deps: GroupOffsetLeasesDeps) {
     this.#deps = deps;
     this.#reportSizes = deps.stateBudgets.reporter();
   }
 
-  async progress(where: InGroup): Promise<GroupProgress> {
+  async progress(where: GroupTopicRef): Promise<GroupProgress> {
     const offsets = await this.#committed(where);
     return [...offsets.values()].map((at) => ({
       isLeased: this.#leases.has(keyOf(where, at)),
@@ -59,12 +59,12 @@ export class GroupLeases {
    * Leases the offset ranges in `taken` to one client, and returns the granted ones. A `leaseMs` of
    * 0 releases them.
    */
-  async acquire(taken: Taken, leaseMs: number): Promise<readonly Span[]> {
+  async acquire(taken: TakenRanges, leaseMs: number): Promise<readonly PartitionSpan[]> {
     const isNew = leaseMs > 0 && !taken.spans.every((span) => this.#leases.has(keyOf(taken, span)));
-    const refusal = isNew ? this.#deps.stateBudgets.refusal('http_leases') : undefined;
+    const refusal = isNew ? this.#deps.stateBudgets.whyNoRoom('http_leases') : undefined;
     if (refusal !== undefined) throw new ApiError('THROTTLED', refusal);
     const free = this.#hold(taken, leaseMs);
-    let granted: readonly Span[] = [];
+    let granted: readonly PartitionSpan[] = [];
     try {
       // Read the committed offsets only after leasing the partitions, so that no other client can
       // commit between this read and this call's own commit.
@@ -81,7 +81,7 @@ export class GroupLeases {
    * atomically. Returns false if another caller has leased some of the records, or the group's
    * offsets have changed.
    */
-  async commit(taken: Taken): Promise<boolean> {
+  async commit(taken: TakenRanges): Promise<boolean> {
     const { id, group, topic, topicId, spans } = taken;
     const free = this.#hold(taken);
     try {
@@ -120,7 +120,7 @@ export class GroupLeases {
   }
 
   /** Leases the offset ranges in `taken` that no other caller holds, and returns them. */
-  #hold(taken: Taken, leaseMs?: number): Span[] {
+  #hold(taken: TakenRanges, leaseMs?: number): PartitionSpan[] {
     return taken.spans.filter((span) => {
       const key = keyOf(taken, span);
       this.#release(taken, span);
@@ -135,7 +135,7 @@ export class GroupLeases {
     });
   }
 
-  #release(taken: Taken, span: Span): void {
+  #release(taken: TakenRanges, span: PartitionSpan): void {
     const lease = this.#leases.get(keyOf(taken, span));
     if (lease?.id !== taken.id) return;
     lease.timer?.cancel();
@@ -147,7 +147,7 @@ export class GroupLeases {
     this.#reportSizes({ http_leases: LEASE_BYTES * this.#leases.size });
   }
 
-  async #committed({ group, topic }: InGroup): Promise<Offsets> {
+  async #committed({ group, topic }: GroupTopicRef): Promise<Offsets> {
     const found = await this.#deps.groups
       .callHere('describeGroup', { group })
       .catch((error: unknown) => {
@@ -177,16 +177,18 @@ export class GroupLeases {
   }
 }
 
-export const uncommitted = (partition: number): Committed => ({
+export const uncommittedPosition = (partition: number): CommittedPosition => ({
   partition,
   from: -1,
   committedMs: -1,
 });
 
-function isCurrent({ partition, from, committedMs }: Committed, offsets: Offsets): boolean {
-  const present = offsets.get(partition) ?? uncommitted(partition);
+function isCurrent({ partition, from, committedMs }: CommittedPosition, offsets: Offsets): boolean {
+  const present = offsets.get(partition) ?? uncommittedPosition(partition);
   return present.from === from && present.committedMs === committedMs;
 }
 
-const keyOf = ({ group, topic }: InGroup, { partition, from, committedMs }: Committed): string =>
-  `${partitionName(topic, partition)} ${from} ${committedMs} ${group}`;
+const keyOf = (
+  { group, topic }: GroupTopicRef,
+  { partition, from, committedMs }: CommittedPosition,
+): string => `${partitionName(topic, partition)} ${from} ${committedMs} ${group}`;

@@ -9,22 +9,27 @@ import { uuidFromBytes } from '@relevo/base/ids';
 import { sleepOrYield } from '@relevo/base/sleep';
 import type { LiveTopic } from '@relevo/controller/image';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
-import type { GroupHost } from '@relevo/node/coordinators/group-host';
+import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
-import type { Call } from '@relevo/node/peers/calls/schema';
-import type { Skipped } from '@relevo/node/peers/calls/search';
-import type { Committed, GroupProgress, InGroup, Taken } from '@relevo/node/peers/calls/stateless';
+import type { CallDefinition } from '@relevo/node/peers/calls/schema';
+import type { SkippedRange } from '@relevo/node/peers/calls/search';
+import type {
+  CommittedPosition,
+  GroupProgress,
+  GroupTopicRef,
+  TakenRanges,
+} from '@relevo/node/peers/calls/stateless';
 import { LEASES_ACQUIRE, LEASES_COMMIT, LEASES_PROGRESS } from '@relevo/node/peers/calls/stateless';
-import type { Access } from '@relevo/services/core/access';
+import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { withRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
-import { uncommitted } from './group-leases.ts';
-import type { GroupLeases } from './group-leases.ts';
-import { OpenTakes } from './open-takes.ts';
-import type { OpenTake, OpenTakesDeps } from './open-takes.ts';
-import type { Page, PageRequest, Pages } from './pages.ts';
-import { skip } from './skipped.ts';
+import { uncommittedPosition } from './group-leases.ts';
+import type { GroupOffsetLeases } from './group-leases.ts';
+import { PendingDeliveries } from './open-takes.ts';
+import type { PendingDelivery, PendingDeliveriesDeps } from './open-takes.ts';
+import type { RecordPage, PageRequest, RecordPager } from './pages.ts';
+import { skippedRange } from './skipped.ts';
 
 /** How often a request that waits for records looks for partitions whose lease has ended. */
 const LOOK_MS = 250;
@@ -34,45 +39,51 @@ const LOOK_MS = 250;
  */
 const ROUNDS_MIN = 10;
 
-export interface GroupTake
-  extends InGroup, Pick<PageRequest, 'limit' | 'waitMs' | 'signal' | 'reservation' | 'decode'> {
+export interface GroupTakeRequest
+  extends
+    GroupTopicRef,
+    Pick<PageRequest, 'limit' | 'waitMs' | 'signal' | 'reservation' | 'decode'> {
   readonly start: 'earliest' | 'latest';
   readonly leaseMs: number;
 }
 
 export interface TakenRecords {
-  readonly records: Page['records'];
+  readonly records: RecordPage['records'];
   /** What to commit. Absent if there are no records. */
-  readonly taken?: Taken;
+  readonly taken?: TakenRanges;
   /** The offsets that were deleted before the group had read them. */
-  readonly skipped: readonly Skipped[];
+  readonly skipped: readonly SkippedRange[];
 }
 
-export interface GroupTakesDeps extends OpenTakesDeps, RetryDeps {
-  readonly access: Access;
-  readonly pages: Pages;
-  readonly leases: GroupLeases;
-  readonly groups: Pick<GroupHost, 'locate'>;
+export interface HttpGroupConsumerDeps extends PendingDeliveriesDeps, RetryDeps {
+  readonly access: AccessControl;
+  readonly pages: RecordPager;
+  readonly leases: GroupOffsetLeases;
+  readonly groups: Pick<GroupCoordinatorAccess, 'locate'>;
   readonly brokerCalls: BrokerCalls;
 }
 
-export class GroupTakes {
-  readonly #deps: GroupTakesDeps;
-  readonly #open: OpenTakes<OpenTake & Taken>;
-  readonly #progress: (where: InGroup) => Promise<GroupProgress>;
-  readonly #acquire: (taken: Taken & { readonly leaseMs: number }) => Promise<Taken['spans']>;
-  readonly #commit: (taken: Taken) => Promise<boolean>;
+export class HttpGroupConsumer {
+  readonly #deps: HttpGroupConsumerDeps;
+  readonly #open: PendingDeliveries<PendingDelivery & TakenRanges>;
+  readonly #progress: (where: GroupTopicRef) => Promise<GroupProgress>;
+  readonly #acquire: (
+    taken: TakenRanges & { readonly leaseMs: number },
+  ) => Promise<TakenRanges['spans']>;
+  readonly #commit: (taken: TakenRanges) => Promise<boolean>;
 
-  constructor(deps: GroupTakesDeps) {
+  constructor(deps: HttpGroupConsumerDeps) {
     const { leases } = deps;
     this.#deps = deps;
-    this.#progress = atCoordinator(deps, LEASES_PROGRESS, (where) => leases.progress(where));
-    this.#acquire = atCoordinator(deps, LEASES_ACQUIRE, (taken) =>
+    this.#progress = defineCoordinatorCall(deps, LEASES_PROGRESS, (where) =>
+      leases.progress(where),
+    );
+    this.#acquire = defineCoordinatorCall(deps, LEASES_ACQUIRE, (taken) =>
       leases.acquire(taken, taken.leaseMs),
     );
-    this.#commit = atCoordinator(deps, LEASES_COMMIT, (taken) => leases.commit(taken));
+    this.#commit = defineCoordinatorCall(deps, LEASES_COMMIT, (taken) => leases.commit(taken));
     // The callback releases a client's partition leases. If that fails, they expire by themselves.
-    this.#open = new OpenTakes(
+    this.#open = new PendingDeliveries(
       deps,
       (taken) => void Promise.allSettled([this.#acquire({ ...taken, leaseMs: 0 })]),
     );
@@ -82,7 +93,7 @@ export class GroupTakes {
    * Reads the group's next records and leases them to the caller. Returns undefined if no unleased
    * partition has records, or has lost any.
    */
-  async take(caller: Caller, request: GroupTake): Promise<TakenRecords | undefined> {
+  async take(caller: Caller, request: GroupTakeRequest): Promise<TakenRecords | undefined> {
     const { clock, pages } = this.#deps;
     const endMs = clock.monotonicMs() + request.waitMs;
     for (let round = 1; !request.signal.aborted; round++) {
@@ -105,7 +116,7 @@ export class GroupTakes {
     return undefined;
   }
 
-  async commit(caller: Caller, taken: Taken): Promise<void> {
+  async commit(caller: Caller, taken: TakenRanges): Promise<void> {
     this.#check(caller, taken);
     if (await this.#commit(taken)) return this.#open.finished(taken.id);
     const message =
@@ -113,7 +124,7 @@ export class GroupTakes {
     throw new ApiError('INVALID_RECORD_STATE', message);
   }
 
-  #check(caller: Caller, { group, topic }: InGroup): void {
+  #check(caller: Caller, { group, topic }: GroupTopicRef): void {
     this.#deps.access.check(caller, 'commitOffsets', 'group', group);
     this.#deps.access.check(caller, 'commitOffsets', 'topic', topic);
     checkGroupId(group);
@@ -122,7 +133,7 @@ export class GroupTakes {
   async #round(
     caller: Caller,
     topic: LiveTopic,
-    request: GroupTake,
+    request: GroupTakeRequest,
   ): Promise<TakenRecords | 'nothing' | 'again'> {
     const { random, timers } = this.#deps;
     const take = {
@@ -151,7 +162,7 @@ export class GroupTakes {
     const granted = new Set(taken.spans.map(({ partition }) => partition));
     const records = page.records.filter(({ partition }) => granted.has(partition));
     const skipped = taken.spans.flatMap(({ partition, from }) =>
-      skip('deleted', partition, from, page.logStarts.get(partition) ?? from),
+      skippedRange('deleted', partition, from, page.logStarts.get(partition) ?? from),
     );
     // The offsets that were read may hold only transaction markers and aborted records. The client
     // then has nothing to process, so commit those offsets on its behalf.
@@ -170,12 +181,12 @@ export class GroupTakes {
   async #read(
     caller: Caller,
     topic: LiveTopic,
-    free: readonly Committed[],
-    request: GroupTake,
-  ): Promise<(Page & { readonly logStarts: ReadonlyMap<number, number> }) | undefined> {
+    free: readonly CommittedPosition[],
+    request: GroupTakeRequest,
+  ): Promise<(RecordPage & { readonly logStarts: ReadonlyMap<number, number> }) | undefined> {
     const { pages } = this.#deps;
     const logStarts = new Map<number, number>();
-    const read = (): Promise<Page | void> => {
+    const read = (): Promise<RecordPage | void> => {
       const positions = new Map(
         free.map(({ partition, from }) => [
           partition,
@@ -204,10 +215,10 @@ export class GroupTakes {
 
   /** Initializes or resets the group's offset in each partition whose committed offset is missing or beyond the end. */
   async #place(
-    take: Omit<Taken, 'spans'>,
+    take: Omit<TakenRanges, 'spans'>,
     topic: LiveTopic,
-    committed: ReadonlyMap<number, Committed>,
-    { start }: GroupTake,
+    committed: ReadonlyMap<number, CommittedPosition>,
+    { start }: GroupTakeRequest,
   ): Promise<'again'> {
     const { pages } = this.#deps;
     // `start` applies only if the group has no committed offsets. Otherwise use the earliest
@@ -216,7 +227,7 @@ export class GroupTakes {
       ? pages.ranges(topic, start)
       : pages.ranges(topic, 'earliest', undefined, 'committed'));
     const spans = ranges.flatMap(({ partition, from, end }) => {
-      const at = committed.get(partition) ?? uncommitted(partition);
+      const at = committed.get(partition) ?? uncommittedPosition(partition);
       return at.from < 0 || at.from > end ? [{ to: from, ...at }] : [];
     });
     await this.#commit({ ...take, spans });
@@ -225,9 +236,9 @@ export class GroupTakes {
 }
 
 /** Defines an inter-broker call that is sent to the coordinator of `request.group`, and retried in a failover. */
-export function atCoordinator<Request extends { readonly group: string }, Response>(
-  deps: RetryDeps & Pick<GroupTakesDeps, 'groups' | 'brokerCalls'>,
-  declared: Call<Request, Response>,
+export function defineCoordinatorCall<Request extends { readonly group: string }, Response>(
+  deps: RetryDeps & Pick<HttpGroupConsumerDeps, 'groups' | 'brokerCalls'>,
+  declared: CallDefinition<Request, Response>,
   handler: (request: Request) => Promise<Response>,
 ): (request: Request) => Promise<Response> {
   const call = deps.brokerCalls.define(declared, handler);

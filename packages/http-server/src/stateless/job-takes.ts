@@ -14,28 +14,28 @@ import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
 import type {
   AcquireOutcome,
   AcquireRequest,
-  OfCaller,
+  WithCaller,
   ShareMember,
 } from '@relevo/node/peers/calls/queues';
-import type { InGroup } from '@relevo/node/peers/calls/stateless';
-import { UNTIL_METADATA } from '@relevo/node/peers/calls/stateless';
+import type { GroupTopicRef } from '@relevo/node/peers/calls/stateless';
+import { AWAIT_METADATA_CALL } from '@relevo/node/peers/calls/stateless';
 import { decodeJobs } from '@relevo/queues/services/acquired-jobs';
-import { acquireWithin } from '@relevo/queues/services/budgeted-acquire';
-import { shareAction } from '@relevo/queues/services/leader-stream';
+import { acquireWithinMemoryBudget } from '@relevo/queues/services/budgeted-acquire';
+import { toShareAcknowledgement } from '@relevo/queues/services/leader-stream';
 import { checkReadable } from '@relevo/queues/services/queue-checks';
 import { QueueMember } from '@relevo/queues/services/queue-member';
-import { admitWorker, checkedAction } from '@relevo/queues/services/queue-stream';
+import { authorizeWorker, validateJobAction } from '@relevo/queues/services/queue-stream';
 import type { WorkerDeps } from '@relevo/queues/services/queue-stream';
-import { giveBack } from '@relevo/queues/services/share-source';
+import { releaseUndelivered } from '@relevo/queues/services/share-source';
 import type { ShareSource } from '@relevo/queues/services/share-source';
-import type { Admin } from '@relevo/services/core/admin';
+import type { ClusterAdminService } from '@relevo/services/core/admin';
 import type { Caller } from '@relevo/services/core/caller';
 import type { PartitionAddress, Refusal } from '@relevo/services/core/topics';
-import { OpenTakes } from './open-takes.ts';
-import type { OpenTake } from './open-takes.ts';
+import { PendingDeliveries } from './open-takes.ts';
+import type { PendingDelivery } from './open-takes.ts';
 import { PAGE_BYTES } from './pages.ts';
 import type { PageRequest } from './pages.ts';
-import type { DecodedRecord, RecordCodec } from './record-codec.ts';
+import type { DecodedRecord, SchemaRecordCodec } from './record-codec.ts';
 
 /** A broker leaves a queue's share group this long after the last request for its jobs. */
 const IDLE_MS = 5_000;
@@ -46,7 +46,7 @@ const IDLE_MS = 5_000;
 const WAIT_MS = 2_000;
 const RETRY_MS = 50;
 
-export type JobTake = InGroup &
+export type JobTakeRequest = GroupTopicRef &
   Pick<PageRequest, 'limit' | 'waitMs' | 'signal' | 'reservation' | 'decode'>;
 
 export interface JobLock extends PartitionAddress {
@@ -61,9 +61,9 @@ export interface TakenJob {
   readonly lockMs: number;
 }
 
-export interface JobTakesDeps extends WorkerDeps {
-  readonly admin: Pick<Admin, 'untilImage'>;
-  readonly recordCodec: RecordCodec;
+export interface HttpQueueWorkerDeps extends WorkerDeps {
+  readonly admin: Pick<ClusterAdminService, 'untilImage'>;
+  readonly recordCodec: SchemaRecordCodec;
   readonly brokerCalls: BrokerCalls;
   readonly sharesOfLeaders: ShareSource;
 }
@@ -75,22 +75,22 @@ interface Membership {
   timer?: TimerHandle;
 }
 
-export class JobTakes {
-  readonly #deps: JobTakesDeps;
-  readonly #open: OpenTakes<OpenTake & ShareMember>;
+export class HttpQueueWorker {
+  readonly #deps: HttpQueueWorkerDeps;
+  readonly #open: PendingDeliveries<PendingDelivery & ShareMember>;
   readonly #untilMetadata: BrokerCall<number, void>;
   /** This broker's memberships in share groups, by topic and queue. */
   readonly #memberships = new Map<string, Membership>();
 
-  constructor(deps: JobTakesDeps) {
+  constructor(deps: HttpQueueWorkerDeps) {
     this.#deps = deps;
-    this.#open = new OpenTakes(deps, (holder) => deps.sharesOfLeaders.releaseAll(holder));
-    this.#untilMetadata = deps.brokerCalls.define(UNTIL_METADATA, (wanted) =>
+    this.#open = new PendingDeliveries(deps, (holder) => deps.sharesOfLeaders.releaseAll(holder));
+    this.#untilMetadata = deps.brokerCalls.define(AWAIT_METADATA_CALL, (wanted) =>
       deps.admin.untilImage(({ index }) => index >= wanted),
     );
   }
 
-  async take(caller: Caller, request: JobTake): Promise<readonly TakenJob[]> {
+  async take(caller: Caller, request: JobTakeRequest): Promise<readonly TakenJob[]> {
     const { clock, timers, image, sharesOfLeaders } = this.#deps;
     const { group, topic, limit: maxRecords, signal } = request;
     const endMs = clock.monotonicMs() + request.waitMs;
@@ -109,7 +109,7 @@ export class JobTakes {
         request,
       );
       if (signal.aborted) {
-        giveBack(sharesOfLeaders, holder, outcome.partitions);
+        releaseUndelivered(sharesOfLeaders, holder, outcome.partitions);
         break;
       }
       const jobs = await this.#decode(holder, outcome);
@@ -141,11 +141,11 @@ export class JobTakes {
   ): Promise<void> {
     const { access, image, topics, sharesOfLeaders } = this.#deps;
     access.check(caller, 'takeJobs', 'group', group);
-    const action = topics.refusal(caller, 'takeJobs', at) ?? checkedAction(given, image());
+    const action = topics.refusal(caller, 'takeJobs', at) ?? validateJobAction(given, image());
     const refusal = await new Promise<Refusal | undefined>((done) => {
       if ('code' in action) return done(action);
       const acknowledgements = [
-        { firstOffset: offset, lastOffset: offset, ...shareAction(action) },
+        { firstOffset: offset, lastOffset: offset, ...toShareAcknowledgement(action) },
       ];
       return sharesOfLeaders.acknowledge({ caller, group, member, at, acknowledgements }, done);
     });
@@ -172,14 +172,14 @@ export class JobTakes {
   }
 
   #acquire(
-    request: OfCaller<AcquireRequest>,
-    { signal, reservation }: JobTake,
+    request: WithCaller<AcquireRequest>,
+    { signal, reservation }: JobTakeRequest,
   ): Promise<AcquireOutcome> {
     const { sharesOfLeaders: source, fetchBudget } = this.#deps;
     let cancel = (): void => undefined;
     const outcome = new Promise<AcquireOutcome>(
       (done) =>
-        (cancel = acquireWithin(
+        (cancel = acquireWithinMemoryBudget(
           { source, pool: fetchBudget.responses, reservation },
           request,
           done,
@@ -230,7 +230,7 @@ export class JobTakes {
   async #withJson(
     holder: ShareMember & { readonly caller: Caller },
     jobs: readonly TakenJob[],
-    request: JobTake,
+    request: JobTakeRequest,
   ): Promise<TakenJob[]> {
     const { recordCodec, sharesOfLeaders } = this.#deps;
     let kept: TakenJob[] = [];
@@ -261,7 +261,7 @@ export class JobTakes {
     }
   }
 
-  async #join(caller: Caller, { group, topic }: InGroup): Promise<void> {
+  async #join(caller: Caller, { group, topic }: GroupTopicRef): Promise<void> {
     const wanted = {
       group,
       topics: [topic],
@@ -269,7 +269,7 @@ export class JobTakes {
       settings: new Map<string, string>(),
       clientId: caller.protocol,
     };
-    const admit = (): void => admitWorker(this.#deps, caller, wanted);
+    const admit = (): void => authorizeWorker(this.#deps, caller, wanted);
     admit();
     const key = `${topic} ${group}`;
     let membership = this.#memberships.get(key);
@@ -278,7 +278,7 @@ export class JobTakes {
       membership = {
         group,
         member,
-        joined: member.join().then((index) => this.#spread(index ?? 0)),
+        joined: member.join().then((index) => this.#awaitMetadataEverywhere(index ?? 0)),
       };
       this.#memberships.set(key, membership);
       membership.joined.catch(() => this.#leave(key));
@@ -293,7 +293,7 @@ export class JobTakes {
    * new share group's settings would use the default start position, and skip the records that are
    * already in the topic.
    */
-  async #spread(index: number): Promise<void> {
+  async #awaitMetadataEverywhere(index: number): Promise<void> {
     const live = [...this.#deps.image().brokers.values()].filter(({ fenced }) => !fenced);
     await Promise.all(live.map(({ id }) => this.#untilMetadata(id, index)));
   }

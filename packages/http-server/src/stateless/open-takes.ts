@@ -5,8 +5,8 @@
  */
 import type { Clock } from '@relevo/base/ports';
 import { userEpoch } from '@relevo/controller/parts/deleted-users';
-import type { InGroup } from '@relevo/node/peers/calls/stateless';
-import type { Known } from '@relevo/services/core/access';
+import type { GroupTopicRef } from '@relevo/node/peers/calls/stateless';
+import type { TopicLookupDeps } from '@relevo/services/core/access';
 import { userOf } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
 
@@ -16,7 +16,7 @@ import type { Caller } from '@relevo/services/core/caller';
  */
 const TAKES_MAX = 20_000;
 
-export interface OpenTake extends InGroup {
+export interface PendingDelivery extends GroupTopicRef {
   readonly caller: Caller;
   readonly operation: 'commitOffsets' | 'takeJobs';
 }
@@ -27,12 +27,12 @@ interface Entry<Take> {
   readonly endMs: number;
 }
 
-export interface OpenTakesDeps extends Known {
+export interface PendingDeliveriesDeps extends TopicLookupDeps {
   readonly clock: Clock;
 }
 
-export class OpenTakes<Take extends OpenTake> {
-  readonly #deps: OpenTakesDeps;
+export class PendingDeliveries<Take extends PendingDelivery> {
+  readonly #deps: PendingDeliveriesDeps;
   readonly #giveBack: (take: Take) => void;
   /** One entry for each set of records that an HTTP client has received and may still be processing, oldest first. */
   readonly #entries = new Map<string, Entry<Take>>();
@@ -41,7 +41,7 @@ export class OpenTakes<Take extends OpenTake> {
    * A `Take` is the set of records that one request has received, under leases or locks.
    * `giveBack` releases those leases or locks, and must be harmless for any that have ended.
    */
-  constructor(deps: OpenTakesDeps, giveBack: (take: Take) => void) {
+  constructor(deps: PendingDeliveriesDeps, giveBack: (take: Take) => void) {
     this.#deps = deps;
     this.#giveBack = giveBack;
     deps.access.onChange(() => this.#review());

@@ -4,21 +4,21 @@ import { NO_BROKER } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
 import type { LiveTopic } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
-import { EARLIEST, LATEST } from '@relevo/groups/log-offsets';
-import type { LogOffsets } from '@relevo/groups/log-offsets';
+import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '@relevo/groups/log-offsets';
+import type { LogOffsetLookup } from '@relevo/groups/log-offsets';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import type { OffsetRange, Skipped } from '@relevo/node/peers/calls/search';
-import type { Access } from '@relevo/services/core/access';
+import type { OffsetRange, SkippedRange } from '@relevo/node/peers/calls/search';
+import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
-import type { ReadEnd } from '@relevo/services/core/fetches';
-import type { Reservation } from '@relevo/services/core/memory-pool';
-import { sizeOf } from '@relevo/services/relay/consumed-messages';
-import { copyOf } from '@relevo/services/relay/decoded-batches';
+import type { ReadIsolation } from '@relevo/services/core/fetches';
+import type { MemoryReservation } from '@relevo/services/core/memory-pool';
+import { maxEncodedSize } from '@relevo/services/relay/consumed-messages';
+import { copyRecord } from '@relevo/services/relay/decoded-batches';
 import type { ConsumeRequest, NextOffset } from '@relevo/services/relay/records';
 import type { Relay } from '@relevo/services/relay/relay';
-import type { DecodedRecord, RecordCodec } from './record-codec.ts';
-import { skip, unavailable } from './skipped.ts';
+import type { DecodedRecord, SchemaRecordCodec } from './record-codec.ts';
+import { skippedRange, skippedPartition } from './skipped.ts';
 
 /**
  * Soft limit for the bytes in one page of records: the record that reaches it is still included. A
@@ -26,7 +26,7 @@ import { skip, unavailable } from './skipped.ts';
  */
 export const PAGE_BYTES: number = 4 * 1024 * 1024;
 
-export type Start =
+export type PageStart =
   | 'earliest'
   | 'latest'
   /** Start reading at this offset. One outside the log is clamped to the log's start or end. */
@@ -34,41 +34,41 @@ export type Start =
   | { readonly timestampMs: number };
 
 /** Where to continue in each partition. Partitions are read in the order of the map. */
-export type Positions = ReadonlyMap<number, NextOffset>;
+export type PartitionPositions = ReadonlyMap<number, NextOffset>;
 
 export interface PageRequest {
   readonly topic: LiveTopic;
-  readonly positions: Positions;
-  readonly upTo: ReadEnd;
+  readonly positions: PartitionPositions;
+  readonly upTo: ReadIsolation;
   readonly limit: number;
   readonly waitMs: number;
   /** Ends the wait for records early. */
   readonly signal: AbortSignal;
   /** Accounts for the memory of the page's records. It can be reused for the next page. The caller releases it. */
-  readonly reservation: Reservation;
+  readonly reservation: MemoryReservation;
   /** Also decode the records by their schemas. */
   readonly decode?: boolean;
 }
 
-export interface Page {
+export interface RecordPage {
   readonly records: readonly DecodedRecord[];
-  readonly positions: Positions;
+  readonly positions: PartitionPositions;
   readonly atEnd: boolean;
 }
 
-export interface PagesDeps {
+export interface RecordPagerDeps {
   readonly timers: Timers;
-  readonly access: Access;
+  readonly access: AccessControl;
   readonly fetchBudget: FetchBudget;
-  readonly recordCodec: RecordCodec;
+  readonly recordCodec: SchemaRecordCodec;
   readonly relay: Relay;
-  readonly offsets: LogOffsets;
+  readonly offsets: LogOffsetLookup;
 }
 
-export class Pages {
-  readonly #deps: PagesDeps;
+export class RecordPager {
+  readonly #deps: RecordPagerDeps;
 
-  constructor(deps: PagesDeps) {
+  constructor(deps: RecordPagerDeps) {
     this.#deps = deps;
   }
 
@@ -98,9 +98,9 @@ export class Pages {
    */
   async ranges(
     topic: LiveTopic,
-    start: Start,
+    start: PageStart,
     partitions?: readonly number[],
-    upTo: ReadEnd = 'stable',
+    upTo: ReadIsolation = 'stable',
   ): Promise<OffsetRange[]> {
     const wanted = [...new Set(partitions ?? topic.partitions.keys())];
     for (const partition of wanted) checkPartition(topic, partition);
@@ -110,8 +110,8 @@ export class Pages {
           this.#deps.offsets.find(topic.name, partition, what, upTo);
         const isTime = typeof start === 'object' && 'timestampMs' in start;
         const [first, end] = await Promise.all([
-          find(isTime ? start.timestampMs : EARLIEST),
-          find(LATEST),
+          find(isTime ? start.timestampMs : EARLIEST_TIMESTAMP),
+          find(LATEST_TIMESTAMP),
         ]);
         if (start === 'latest' || first < 0) return { partition, from: end, end };
         const offset = start === 'earliest' || isTime ? first : start.offset;
@@ -126,13 +126,13 @@ export class Pages {
    */
   async readable(
     topic: LiveTopic,
-    start: Start,
+    start: PageStart,
     partitions: Iterable<number> = topic.partitions.keys(),
-    upTo: ReadEnd = 'stable',
-  ): Promise<{ readonly ranges: OffsetRange[]; readonly skipped: Skipped[] }> {
+    upTo: ReadIsolation = 'stable',
+  ): Promise<{ readonly ranges: OffsetRange[]; readonly skipped: SkippedRange[] }> {
     const wanted = [...new Set(partitions)];
     for (const partition of wanted) checkPartition(topic, partition);
-    const skipped: Skipped[] = [];
+    const skipped: SkippedRange[] = [];
     const rangesOf = async (partition: number): Promise<OffsetRange[]> => {
       try {
         const known = topic.partitions[partition];
@@ -140,16 +140,20 @@ export class Pages {
           throw new ApiError('LEADER_NOT_AVAILABLE', `it has no leader: ${whyNoLeader(known)}`);
         // Read the high watermark before the last stable offset. Otherwise records that arrive in
         // between would look like an open transaction.
-        const highWatermark = await this.#deps.offsets.find(topic.name, partition, LATEST);
+        const highWatermark = await this.#deps.offsets.find(
+          topic.name,
+          partition,
+          LATEST_TIMESTAMP,
+        );
         const ranges = await this.ranges(topic, start, [partition], upTo);
         for (const { from, end } of ranges)
           skipped.push(
-            ...deletedBefore(start, partition, from),
-            ...skip('openTransaction', partition, end, highWatermark),
+            ...alreadyDeletedRange(start, partition, from),
+            ...skippedRange('openTransaction', partition, end, highWatermark),
           );
         return ranges;
       } catch (error) {
-        skipped.push(unavailable(partition, error));
+        skipped.push(skippedPartition(partition, error));
         return [];
       }
     };
@@ -160,7 +164,7 @@ export class Pages {
    * Reads one page of records. A partition without a leader is an error only if no other partition
    * has records.
    */
-  async read(caller: Caller, request: PageRequest): Promise<Page> {
+  async read(caller: Caller, request: PageRequest): Promise<RecordPage> {
     const { topic, positions, limit, upTo, waitMs } = request;
     request.reservation.release();
     for (const partition of positions.keys()) checkPartition(topic, partition);
@@ -170,10 +174,13 @@ export class Pages {
     const ends = await Promise.all(
       led.map(
         async (partition) =>
-          [partition, await this.#deps.offsets.find(topic.name, partition, LATEST, upTo)] as const,
+          [
+            partition,
+            await this.#deps.offsets.find(topic.name, partition, LATEST_TIMESTAMP, upTo),
+          ] as const,
       ),
     );
-    const backlogs = (at: Positions): (readonly [number, number])[] =>
+    const backlogs = (at: PartitionPositions): (readonly [number, number])[] =>
       ends.map(([partition, end]) => [partition, end - (at.get(partition)?.offset ?? 0)]);
     // Choose only as many partitions as are needed to fill the page. A negative backlog means an
     // offset past the log end: fetch that partition too, so that its leader validates the offset.
@@ -202,7 +209,7 @@ export class Pages {
    * Decodes a page's records by their schemas, in the partition order of `request.positions`. If
    * decoding hits its time or size limit, the remaining records are left for the next page.
    */
-  async #decode(caller: Caller, request: PageRequest, page: Page): Promise<Page> {
+  async #decode(caller: Caller, request: PageRequest, page: RecordPage): Promise<RecordPage> {
     const turns = new Map([...request.positions.keys()].map((partition, at) => [partition, at]));
     const turnOf = ({ partition }: ConsumedRecord): number => turns.get(partition) ?? 0;
     const ordered = page.records.toSorted((a, b) => turnOf(a) - turnOf(b));
@@ -225,7 +232,7 @@ export class Pages {
     caller: Caller,
     { topic, positions: from, limit, upTo, waitMs, signal, reservation }: PageRequest,
     what: Pick<ConsumeRequest, 'partitions' | 'stopAtEnd'>,
-  ): Promise<Omit<Page, 'atEnd'>> {
+  ): Promise<Omit<RecordPage, 'atEnd'>> {
     const { relay, timers } = this.#deps;
     const pool = this.#deps.fetchBudget.responses;
     const positions = new Map(from);
@@ -259,8 +266,8 @@ export class Pages {
         const isFull = (): boolean => records.length === limit || bytes >= bytesMax;
         for (const record of some) {
           if (isFull()) break;
-          records.push(isCopied ? copyOf(record) : record);
-          bytes += sizeOf(record);
+          records.push(isCopied ? copyRecord(record) : record);
+          bytes += maxEncodedSize(record);
         }
         reservation.set(Math.max(bytes, sharedBytes));
         const last = records.at(-1);
@@ -284,9 +291,13 @@ export class Pages {
  * Returns the range of offsets that a reader has asked for, but that are already deleted: from the
  * offset in `start` up to `from`, where reading really begins.
  */
-export const deletedBefore = (start: Start, partition: number, from: number): Skipped[] =>
+export const alreadyDeletedRange = (
+  start: PageStart,
+  partition: number,
+  from: number,
+): SkippedRange[] =>
   typeof start === 'object' && 'offset' in start
-    ? skip('deleted', partition, start.offset, from)
+    ? skippedRange('deleted', partition, start.offset, from)
     : [];
 
 export function checkPartition(

@@ -7,34 +7,34 @@ import { METADATA_VERSION, PURGE_LEVEL, levelOf } from '@relevo/controller/clust
 import type { ClusterImage } from '@relevo/controller/image';
 import { partitionImage } from '@relevo/controller/metadata/partition-image';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
-import type { Deletion } from '@relevo/node/peers/calls/records';
+import type { DeleteRecordsTarget } from '@relevo/node/peers/calls/records';
 import { DELETE_RECORDS } from '@relevo/node/peers/calls/records';
 import type { OffsetRange } from '@relevo/node/peers/calls/search';
-import type { Access } from '@relevo/services/core/access';
+import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { withRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
-import type { Offsets } from '@relevo/services/core/offsets';
+import type { OffsetService } from '@relevo/services/core/offsets';
 import type { Relay } from '@relevo/services/relay/relay';
-import type { Pages } from './pages.ts';
+import type { RecordPager } from './pages.ts';
 
 const FOLLOWERS_TIMEOUT_MS = 5_000;
 
-export interface PurgesDeps extends RetryDeps {
+export interface TopicPurgerDeps extends RetryDeps {
   readonly nodeId: BrokerId;
-  readonly access: Access;
+  readonly access: AccessControl;
   readonly brokerCalls: BrokerCalls;
   readonly image: () => ClusterImage;
-  readonly localOffsets: Offsets;
-  readonly pages: Pages;
+  readonly localOffsets: OffsetService;
+  readonly pages: RecordPager;
   readonly relay: Relay;
 }
 
-export class Purges {
-  readonly #deps: PurgesDeps;
-  readonly #atLeader: BrokerCall<{ caller: Caller; deletion: Deletion }, number>;
+export class TopicPurger {
+  readonly #deps: TopicPurgerDeps;
+  readonly #atLeader: BrokerCall<{ caller: Caller; deletion: DeleteRecordsTarget }, number>;
 
-  constructor(deps: PurgesDeps) {
+  constructor(deps: TopicPurgerDeps) {
     this.#deps = deps;
     this.#atLeader = deps.brokerCalls.define(DELETE_RECORDS, async ({ caller, deletion }) => {
       const all = await deps.localOffsets.deleteRecords(caller, [deletion], FOLLOWERS_TIMEOUT_MS);

@@ -7,22 +7,28 @@ import { isUtf8 } from 'node:buffer';
 import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
-import type { ThreadBudget, Work } from '@relevo/base/thread-budget';
+import type { ThreadBudget, InterruptibleWork } from '@relevo/base/thread-budget';
 import type { ClusterImage } from '@relevo/controller/image';
-import { usesOf } from '@relevo/controller/schemas/lookups';
+import { versionsUsingSchema } from '@relevo/controller/schemas/lookups';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import { SCHEMA_ID_HEADERS, framed, located, payloadOf, schemaIdOf } from '@relevo/schema/framing';
+import {
+  SCHEMA_ID_HEADERS,
+  framed,
+  repairMissingIndexes,
+  payloadOf,
+  schemaIdOf,
+} from '@relevo/schema/framing';
 import type { RecordPart, SchemaId } from '@relevo/schema/framing';
 import { hasCanonicalKeys, keyFromJson } from '@relevo/schema/key-form';
 import { PayloadError } from '@relevo/schema/schema';
 import type { Payload } from '@relevo/schema/schema';
-import type { Access } from '@relevo/services/core/access';
+import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
-import type { Reservation } from '@relevo/services/core/memory-pool';
+import type { MemoryReservation } from '@relevo/services/core/memory-pool';
 import type { SchemaIds } from '@relevo/services/relay/keyed-sends';
 import type { PlainRecord } from '@relevo/services/relay/records';
-import type { Schemas } from '@relevo/services/schemas/schemas';
+import type { SchemaService } from '@relevo/services/schemas/schemas';
 
 const PARTS = ['key', 'value'] as const;
 /** Time limit for decoding a response's records. It is short, so that share group locks do not expire meanwhile. */
@@ -36,10 +42,10 @@ const WRITERS_MAX = 32;
 const ENCODED_BYTES_MAX = 32 * 1024 * 1024;
 
 type ByPart<Value> = { [Part in RecordPart]?: Value | undefined };
-type Writer = Awaited<ReturnType<Schemas['parsed']>>;
+type Writer = Awaited<ReturnType<SchemaService['parsed']>>;
 
 /** A key or value, decoded by its schema. It has either `json` and `schema`, or `error`. */
-export interface DecodedPart {
+export interface DecodedKeyOrValue {
   readonly json?: string;
   readonly schema?: Pick<Writer, 'id' | 'subject' | 'version'> & {
     readonly type: string;
@@ -50,15 +56,15 @@ export interface DecodedPart {
 
 export interface DecodedRecord extends ConsumedRecord {
   /** The decoded key and value. Each is absent if it names no schema. */
-  readonly decoded?: ByPart<DecodedPart>;
+  readonly decoded?: ByPart<DecodedKeyOrValue>;
 }
 
-export interface Decoding {
+export interface RecordDecodeOptions {
   readonly topic: string;
   /** Whether to decode the records by their schemas. By default they are left as they are. */
   readonly decode?: boolean;
   /** The memory reservation to which the size of the decoded JSON is added. */
-  readonly reservation?: Reservation;
+  readonly reservation?: MemoryReservation;
   /** Time limit for the work of decoding. Waits for schemas do not count. */
   readonly budgetMs?: number;
 }
@@ -75,7 +81,7 @@ interface Encoding {
   readonly topic: string;
   readonly ids: SchemaIds;
   readonly messages: ByPart<string>;
-  readonly reservation: Reservation;
+  readonly reservation: MemoryReservation;
 }
 
 interface PageState {
@@ -95,18 +101,18 @@ interface PageState {
   workMs: number;
 }
 
-export interface RecordCodecDeps extends Pick<Ports, 'clock'> {
-  readonly access: Access;
+export interface SchemaRecordCodecDeps extends Pick<Ports, 'clock'> {
+  readonly access: AccessControl;
   readonly image: () => ClusterImage;
   readonly threadBudget: ThreadBudget;
-  readonly schemas: Schemas;
+  readonly schemas: SchemaService;
   readonly fetchBudget: FetchBudget;
 }
 
-export class RecordCodec {
-  readonly #deps: RecordCodecDeps;
+export class SchemaRecordCodec {
+  readonly #deps: SchemaRecordCodecDeps;
 
-  constructor(deps: RecordCodecDeps) {
+  constructor(deps: SchemaRecordCodecDeps) {
     this.#deps = deps;
   }
 
@@ -118,7 +124,7 @@ export class RecordCodec {
   async decode(
     caller: Caller,
     records: readonly ConsumedRecord[],
-    options: Decoding,
+    options: RecordDecodeOptions,
   ): Promise<readonly DecodedRecord[]> {
     if (!options.decode) return records;
     const { clock, threadBudget } = this.#deps;
@@ -181,12 +187,12 @@ export class RecordCodec {
   *#fill(
     page: PageState,
     records: readonly ConsumedRecord[],
-    { reservation, budgetMs = PAGE_MS }: Decoding,
-  ): Work<[RecordPart, SchemaId] | undefined> {
+    { reservation, budgetMs = PAGE_MS }: RecordDecodeOptions,
+  ): InterruptibleWork<[RecordPart, SchemaId] | undefined> {
     const { clock, image, fetchBudget } = this.#deps;
     for (const record of records.slice(page.records.length)) {
       const startMs = clock.monotonicMs();
-      const decoded: ByPart<DecodedPart> = {};
+      const decoded: ByPart<DecodedKeyOrValue> = {};
       for (const part of PARTS) {
         const data = record[part];
         const header = record.headers.findLast(({ key }) => key === SCHEMA_ID_HEADERS[part])?.value;
@@ -195,7 +201,10 @@ export class RecordCodec {
         // small binary integer look like it.
         if (data === undefined || id === undefined || id === 0) continue;
         const writer = page.writers[part].get(id);
-        if (writer === undefined && (!page.isCurrent || usesOf(image(), id).length > 0))
+        if (
+          writer === undefined &&
+          (!page.isCurrent || versionsUsingSchema(image(), id).length > 0)
+        )
           return [part, id];
         decoded[part] =
           typeof writer === 'object'
@@ -223,7 +232,7 @@ export class RecordCodec {
     part: RecordPart,
     writer: Writer,
     { messages, reservation }: Encoding,
-  ): Work<void> {
+  ): InterruptibleWork<void> {
     const { schema } = writer;
     const isCanonical = part === 'key' && hasCanonicalKeys(writer.metadata);
     const encode = (json: string): Payload =>
@@ -263,7 +272,7 @@ export class RecordCodec {
     });
     return {
       ...writer,
-      ...usesOf(this.#deps.image(), writer.id).findLast(
+      ...versionsUsingSchema(this.#deps.image(), writer.id).findLast(
         (use) => use.subject === writer.context + subject,
       ),
     };
@@ -274,7 +283,7 @@ export class RecordCodec {
    * the request's `totalBytes` is within the size of one fetch. Beyond that, it throws THROTTLED if
    * memory is full.
    */
-  #count(reservation: Reservation, addedBytes: number, totalBytes: number): void {
+  #count(reservation: MemoryReservation, addedBytes: number, totalBytes: number): void {
     if (totalBytes <= this.#deps.fetchBudget.responses.readBytes)
       reservation.set(reservation.bytes + addedBytes);
     else if (!reservation.trySet(reservation.bytes + addedBytes))
@@ -297,17 +306,21 @@ export function jsonBytesOf({ decoded }: Pick<DecodedRecord, 'decoded'>): number
 }
 
 /** Unquotes a JSON string, so that it is shown and searched as plain text. Other JSON is returned unchanged. */
-export const plainText = (json: string): string =>
+export const unquoteJsonString = (json: string): string =>
   json.startsWith('"') ? String(JSON.parse(json)) : json;
 
 const mismatch = ({ subject, version }: Writer, { message }: PayloadError): string =>
   `does not fit version ${version} of "${subject}": ${message}`;
 
-function toJson(writer: Writer, data: Uint8Array, header: Uint8Array | undefined): DecodedPart {
+function toJson(
+  writer: Writer,
+  data: Uint8Array,
+  header: Uint8Array | undefined,
+): DecodedKeyOrValue {
   const { id, subject, version, schema } = writer;
   try {
     const { type } = schema;
-    const payload = located(payloadOf(type, data, header), schema);
+    const payload = repairMissingIndexes(payloadOf(type, data, header), schema);
     const json = schema.toJson(payload).trim();
     return {
       json,

@@ -1,6 +1,6 @@
 /** Describes the offset ranges that a read or search has skipped, such as deleted or aborted records. */
 import { ApiError } from '@relevo/base/errors';
-import type { Skipped } from '@relevo/node/peers/calls/search';
+import type { SkippedRange } from '@relevo/node/peers/calls/search';
 
 const DETAILS = {
   openTransaction:
@@ -14,18 +14,18 @@ const DETAILS = {
 /**
  * Describes the skipped offsets from `from` up to `to`. Returns no entry if that range is empty.
  */
-export const skip = (
+export const skippedRange = (
   reason: keyof typeof DETAILS,
   partition: number,
   from: number,
   to: number,
-): Skipped[] => (from < to ? [{ partition, from, to, reason, detail: DETAILS[reason] }] : []);
+): SkippedRange[] => (from < to ? [{ partition, from, to, reason, detail: DETAILS[reason] }] : []);
 
 /**
  * Describes a partition that was skipped because of an ApiError. Any other error is a bug, and is
  * thrown again.
  */
-export function unavailable(partition: number, error: unknown): Skipped {
+export function skippedPartition(partition: number, error: unknown): SkippedRange {
   if (!(error instanceof ApiError)) throw error;
   return { partition, reason: 'unavailable', detail: error.message };
 }
@@ -34,8 +34,8 @@ export function unavailable(partition: number, error: unknown): Skipped {
  * Merges the skipped offset ranges that have the same partition and reason into one range that
  * covers them all, so that the list stays short.
  */
-export function merged(parts: readonly Skipped[]): Skipped[] {
-  const spans = new Map<string, Skipped>();
+export function mergeSkippedRanges(parts: readonly SkippedRange[]): SkippedRange[] {
+  const spans = new Map<string, SkippedRange>();
   for (const part of parts) {
     const key = `${part.partition} ${part.reason}`;
     const { from = Infinity, to = 0 } = spans.get(key) ?? {};

@@ -25,17 +25,17 @@ import {
   sizeInBytesAt,
 } from '@relevo/record/batch-header';
 import type { AppendOutcome, AppendRefusal } from '@relevo/services/core/produces';
-import { ENTRIES_MAX } from '@relevo/services/core/request-limits';
+import { REQUEST_ENTRIES_MAX } from '@relevo/services/core/request-limits';
 import type { Refusal } from '@relevo/services/core/topics';
 import type { ApiDeps } from '../api-deps.ts';
-import { apiWithCallback } from '../api.ts';
+import { defineApiWithCallback } from '../api.ts';
 import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
-import { errorNumber, shortened } from '../error-numbers.ts';
+import { kafkaErrorCode, truncateMessage } from '../error-numbers.ts';
 import { KAFKA_PRODUCER, KAFKA_TRANSACTIONS_V1_PRODUCER } from '../producer-rules.ts';
-import { retriedCode } from '../retried-codes.ts';
-import { codeForName } from '../topic-names.ts';
-import { codeForVersion } from '../transaction-api.ts';
-import { PRODUCE_ANNOUNCED_FROM } from '../workarounds.ts';
+import { toRetriableCode } from '../retried-codes.ts';
+import { errorCodeForTopicName } from '../topic-names.ts';
+import { errorCodeForVersion } from '../transaction-api.ts';
+import { PRODUCE_MIN_ADVERTISED_VERSION } from '../workarounds.ts';
 
 /** From this version on, requests have topic ids. */
 const IDS_FROM = 13;
@@ -52,16 +52,16 @@ const ADDS_PARTITIONS_FROM = 12;
 const KNOWN_FROM = { fenced: Infinity, abortable: 11 };
 
 export const produce = (deps: ApiDeps): KafkaApi =>
-  apiWithCallback({
+  defineApiWithCallback({
     ...ProduceApi,
-    announced: [PRODUCE_ANNOUNCED_FROM, ProduceRequestCodec.versions[1]],
+    announced: [PRODUCE_MIN_ADVERTISED_VERSION, ProduceRequestCodec.versions[1]],
     isPipelined: true,
     isDoneWhenAnswered: true,
-    serve: (request, call, respond) => new Produced(deps, request, call, respond).start(),
+    serve: (request, call, respond) => new PendingProduce(deps, request, call, respond).start(),
   });
 
 /** Tracks one Produce request, and responds when all its batches have an outcome. */
-class Produced {
+class PendingProduce {
   readonly #deps: ApiDeps;
   readonly #request: ProduceRequest;
   readonly #call: KafkaCall;
@@ -87,9 +87,9 @@ class Produced {
   start(): void {
     const { topicData } = this.#request;
     const count = topicData.reduce((sum, { partitionData }) => sum + partitionData.length, 0);
-    if (count > ENTRIES_MAX) {
+    if (count > REQUEST_ENTRIES_MAX) {
       this.#call.client.close(
-        `${count} partitions in one request: at most ${ENTRIES_MAX} are allowed`,
+        `${count} partitions in one request: at most ${REQUEST_ENTRIES_MAX} are allowed`,
       );
       this.#respond(undefined);
       return;
@@ -151,7 +151,7 @@ class Produced {
     { topicId, topic }: Required<TopicRef>,
   ): Refusal | undefined {
     if (topicId === '') {
-      const message = `there is no topic "${shortened(topic)}": create it, or check the name`;
+      const message = `there is no topic "${truncateMessage(topic)}": create it, or check the name`;
       return { code: 'UNKNOWN_TOPIC_OR_PARTITION', message };
     }
     if (records === null || records.length === 0) return NO_RECORDS;
@@ -191,7 +191,7 @@ class Produced {
     // Send PRODUCER_FENCED unchanged to a non-transactional producer, so that it stops. After the
     // usual INVALID_PRODUCER_EPOCH, some clients would silently bump their epoch and go on.
     const isFinal = code === 'PRODUCER_FENCED' && !this.#request.transactionalId;
-    const errorCode = errorNumber(isFinal ? code : codeFor(code, this.#call.version));
+    const errorCode = kafkaErrorCode(isFinal ? code : codeFor(code, this.#call.version));
     const failed = { index, errorCode, errorMessage, baseOffset: -1 };
     const invalid =
       outcome.recordErrors ?? records.map((at) => ({ index: at, message: errorMessage }));
@@ -206,7 +206,7 @@ class Produced {
     // retrying the same batch instead of bumping its epoch.
     if (code === 'UNKNOWN_PRODUCER_ID')
       return partitionProduceResponse({ ...failed, logStartOffset: 0 });
-    if (errorCode !== errorNumber('NOT_LEADER_OR_FOLLOWER')) {
+    if (errorCode !== kafkaErrorCode('NOT_LEADER_OR_FOLLOWER')) {
       return partitionProduceResponse(failed);
     }
     const currentLeader = this.#deps.endpoints.leader(this.#call.caller, {
@@ -238,8 +238,12 @@ function codeFor(code: ErrorCode, version: number): ErrorCode {
   // Older producers do not retry after CONCURRENT_TRANSACTIONS, so send a code that they do retry.
   if (code === 'CONCURRENT_TRANSACTIONS')
     return version < ADDS_PARTITIONS_FROM ? 'NOT_ENOUGH_REPLICAS' : code;
-  const known = codeForVersion(version >= IDS_FROM ? code : codeForName(code), version, KNOWN_FROM);
-  return retriedCode('produce', known);
+  const known = errorCodeForVersion(
+    version >= IDS_FROM ? code : errorCodeForTopicName(code),
+    version,
+    KNOWN_FROM,
+  );
+  return toRetriableCode('produce', known);
 }
 
 const NO_RECORDS: Refusal = {

@@ -12,16 +12,16 @@ import {
   partitionData,
 } from '@relevo/kafka-protocol/gen/fetch-response';
 import type { FetchResponse, PartitionData } from '@relevo/kafka-protocol/gen/fetch-response';
-import type { FetchOutcome, FetchedPart } from '@relevo/services/core/fetches';
+import type { FetchOutcome, PartitionFetchOutcome } from '@relevo/services/core/fetches';
 import type { ApiDeps } from '../api-deps.ts';
-import { apiWithCallback } from '../api.ts';
+import { defineApiWithCallback } from '../api.ts';
 import type { KafkaApi, KafkaCall } from '../api.ts';
-import { errorNumber } from '../error-numbers.ts';
-import { FetchSessions, ReadPartition } from '../fetch-sessions.ts';
-import type { FetchAsked } from '../fetch-sessions.ts';
-import { readEndOf } from '../isolation.ts';
-import { retriedCode } from '../retried-codes.ts';
-import { codeForName } from '../topic-names.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
+import { FetchSessions, FetchSessionPartition } from '../fetch-sessions.ts';
+import type { ResolvedFetch } from '../fetch-sessions.ts';
+import { readIsolationOf } from '../isolation.ts';
+import { toRetriableCode } from '../retried-codes.ts';
+import { errorCodeForTopicName } from '../topic-names.ts';
 
 const NO_RECORDS = new Uint8Array(0);
 /** The version from which a response has the addresses of the leaders that it names (KIP-951). */
@@ -31,7 +31,7 @@ const NO_LEADER = { leaderId: -1, leaderEpoch: -1 };
 export function fetch(deps: ApiDeps): KafkaApi {
   const sessions = new FetchSessions(deps);
   const codec = FetchApi.response;
-  return apiWithCallback({
+  return defineApiWithCallback({
     ...FetchApi,
     response: {
       ...codec,
@@ -43,7 +43,7 @@ export function fetch(deps: ApiDeps): KafkaApi {
     serve: (request, call, respond) => {
       const asked = sessions.read(request, call.version);
       if (typeof asked === 'string') {
-        respond(fetchResponse({ errorCode: errorNumber(asked) }));
+        respond(fetchResponse({ errorCode: kafkaErrorCode(asked) }));
         return;
       }
       const { minBytes, maxBytes } = request;
@@ -51,7 +51,7 @@ export function fetch(deps: ApiDeps): KafkaApi {
       // broker. Their requests have `onlyBroker` set or, once forwarded, an empty `listener`.
       const { onlyBroker, listener } = call.client;
       const rack = onlyBroker === undefined && listener !== '' ? request.rackId : '';
-      const upTo = readEndOf(request.isolationLevel);
+      const upTo = readIsolationOf(request.isolationLevel);
       const skipsEmpty = deps.workarounds.skippedEmpty(call);
       const read = (maxWaitMs: number): (() => void) =>
         deps.fetches.fetch(
@@ -88,8 +88,8 @@ function responseOf(
   deps: ApiDeps,
   { isolationLevel, rackId }: FetchRequest,
   call: KafkaCall,
-  { isIncremental, sessionId }: FetchAsked,
-  parts: readonly FetchedPart[],
+  { isIncremental, sessionId }: ResolvedFetch,
+  parts: readonly PartitionFetchOutcome[],
 ): FetchResponse {
   const { client } = call;
   const byTopic = new Map<
@@ -97,10 +97,10 @@ function responseOf(
     { readonly topic: string; readonly partitions: PartitionData[] }
   >();
   const leaders = new Set<number>();
-  const listsAborted = readEndOf(isolationLevel) === 'stable';
+  const listsAborted = readIsolationOf(isolationLevel) === 'stable';
   for (const part of parts) {
     const { target } = part;
-    if (!(target instanceof ReadPartition)) continue;
+    if (!(target instanceof FetchSessionPartition)) continue;
     let data = dataOf(deps, call, target, part.outcome, listsAborted);
     if (staysAtOldLeader(deps, client, rackId, target, data)) {
       deps.workarounds.count('stale_leader');
@@ -133,7 +133,7 @@ function staysAtOldLeader(
   { endpoints, config }: ApiDeps,
   client: KafkaCall['client'],
   rackId: string,
-  { leaderEpoch: knownEpoch }: ReadPartition,
+  { leaderEpoch: knownEpoch }: FetchSessionPartition,
   { errorCode, currentLeader: { leaderId, leaderEpoch } }: PartitionData,
 ): boolean {
   if (errorCode === 0 || client.isLibrdkafka !== true || client.onlyBroker !== undefined)
@@ -146,20 +146,20 @@ function staysAtOldLeader(
  * Records what the client is told about a partition, and returns whether an incremental response
  * must include it. An error or a preferred read replica is included for as long as it lasts.
  */
-function tell(target: ReadPartition, data: PartitionData): boolean {
+function tell(target: FetchSessionPartition, data: PartitionData): boolean {
   const { errorCode, highWatermark, logStartOffset, divergingEpoch, records } = data;
   if (errorCode !== 0 || data.preferredReadReplica >= 0) {
-    target.tell(-1, -1);
+    target.markSent(-1, -1);
     return true;
   }
-  const hasMoved = target.tell(highWatermark, logStartOffset);
+  const hasMoved = target.markSent(highWatermark, logStartOffset);
   return hasMoved || (records !== null && records.length > 0) || divergingEpoch.epoch >= 0;
 }
 
 function dataOf(
   { endpoints }: ApiDeps,
   { caller, version }: KafkaCall,
-  target: ReadPartition,
+  target: FetchSessionPartition,
   outcome: FetchOutcome,
   listsAborted: boolean,
 ): PartitionData {
@@ -180,11 +180,11 @@ function dataOf(
     // so that the client does not think that it has reached the log end.
     if (outcome.awaitsFailover) return partitionData({ ...known, records: NO_RECORDS });
     const isById = target.topic === '' && target.topicId !== '';
-    const code = isById ? outcome.code : codeForName(outcome.code);
+    const code = isById ? outcome.code : errorCodeForTopicName(outcome.code);
     return partitionData({
       ...known,
-      errorCode: errorNumber(
-        retriedCode(version < STORAGE_ERROR_FROM ? 'oldFetch' : 'fetch', code),
+      errorCode: kafkaErrorCode(
+        toRetriableCode(version < STORAGE_ERROR_FROM ? 'oldFetch' : 'fetch', code),
       ),
       ...(MOVED.has(code) && { currentLeader: endpoints.leader(caller, target) }),
       records: NO_RECORDS,

@@ -10,10 +10,10 @@ import type { TopicRef } from '@relevo/node/peers/calls/records';
 import type { FoundOffset, OffsetQuery } from '@relevo/services/core/offsets';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
-import { partitionsApi } from '../entries.ts';
-import { errorNumber } from '../error-numbers.ts';
+import { definePerPartitionApi } from '../entries.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
 import type { WireError } from '../error-numbers.ts';
-import { readEndOf } from '../isolation.ts';
+import { readIsolationOf } from '../isolation.ts';
 
 /** The value of `timestamp` that asks for the log start offset. */
 const EARLIEST = -2;
@@ -31,7 +31,7 @@ const SPECIAL: ReadonlyMap<number, { readonly spec: OffsetQuery['spec']; readonl
 const NOT_AVAILABLE_FROM = 5;
 
 export const listOffsets = (deps: ApiDeps): KafkaApi =>
-  partitionsApi(deps, {
+  definePerPartitionApi(deps, {
     ...ListOffsetsApi,
     onlyReads: true,
     ask: ({ topics, isolationLevel }, { caller, version }) => {
@@ -41,7 +41,7 @@ export const listOffsets = (deps: ApiDeps): KafkaApi =>
             ...deps.topics.named(name),
             partition: one.partitionIndex,
             leaderEpoch: one.currentLeaderEpoch,
-            upTo: readEndOf(isolationLevel),
+            upTo: readIsolationOf(isolationLevel),
             // An unsupported special timestamp gets UNSUPPORTED_VERSION later. Query `earliest` for
             // it anyway, so that errors such as NOT_LEADER_OR_FOLLOWER take precedence.
             spec: specOf(one, version) ?? 'earliest',
@@ -76,12 +76,12 @@ function answerOf(
   const { partitionIndex } = one;
   if ('errorCode' in outcome) {
     const isTooNew =
-      outcome.errorCode === errorNumber('OFFSET_NOT_AVAILABLE') && version < NOT_AVAILABLE_FROM;
-    const errorCode = isTooNew ? errorNumber('LEADER_NOT_AVAILABLE') : outcome.errorCode;
+      outcome.errorCode === kafkaErrorCode('OFFSET_NOT_AVAILABLE') && version < NOT_AVAILABLE_FROM;
+    const errorCode = isTooNew ? kafkaErrorCode('LEADER_NOT_AVAILABLE') : outcome.errorCode;
     return listOffsetsPartitionResponse({ partitionIndex, errorCode });
   }
   if (specOf(one, version) === undefined) {
-    const errorCode = errorNumber('UNSUPPORTED_VERSION');
+    const errorCode = kafkaErrorCode('UNSUPPORTED_VERSION');
     return listOffsetsPartitionResponse({ partitionIndex, errorCode });
   }
   const { offset, timestampMs: timestamp, recordEpoch: leaderEpoch } = outcome;

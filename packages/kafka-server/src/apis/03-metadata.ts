@@ -12,15 +12,15 @@ import {
   metadataResponseTopic,
 } from '@relevo/kafka-protocol/gen/metadata-response';
 import type { MetadataResponse } from '@relevo/kafka-protocol/gen/metadata-response';
-import type { CreateInternal } from '@relevo/services/core/auto-topics';
+import type { CreateInternalTopic } from '@relevo/services/core/auto-topics';
 import { checkCount } from '@relevo/services/core/request-limits';
-import { SharedAnswers } from '@relevo/services/core/shared-answers';
-import type { Metadata, WantedTopic } from '@relevo/services/core/topics';
+import { MetadataResponseCache } from '@relevo/services/core/shared-answers';
+import type { DescribedMetadata, RequestedTopic } from '@relevo/services/core/topics';
 import type { ApiDeps } from '../api-deps.ts';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { Endpoint, KafkaApi, KafkaCall } from '../api.ts';
-import { NOT_ASKED, authorizedOperations } from '../authorized-operations.ts';
-import { errorNumber } from '../error-numbers.ts';
+import { OPERATIONS_NOT_REQUESTED, authorizedOperations } from '../authorized-operations.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
 import { partitionViews } from '../partition-view.ts';
 
 /** The version from which clients say whether missing topics may be created. */
@@ -29,16 +29,16 @@ const ASKS_TO_CREATE_FROM = 4;
 const INTERNAL_TOPICS: ReadonlySet<string> = new Set(['__consumer_offsets', '__transaction_state']);
 
 export function metadata(deps: ApiDeps): KafkaApi {
-  const shared = new SharedAnswers<MetadataResponse>();
+  const shared = new MetadataResponseCache<MetadataResponse>();
   const codec = MetadataApi.response;
-  const createInternal: CreateInternal = (name) =>
+  const createInternal: CreateInternalTopic = (name) =>
     INTERNAL_TOPICS.has(name) ? deps.createInternal(name) : undefined;
-  return api(deps, {
+  return defineApi(deps, {
     ...MetadataApi,
     response: {
       ...codec,
       encodeParts: (room, response: MetadataResponse, version) => {
-        const bytes = shared.bytesOf(response, () =>
+        const bytes = shared.encodingOf(response, () =>
           Buffer.concat(codec.encodeParts(0, response, version)),
         );
         return bytes === undefined
@@ -75,7 +75,7 @@ export function metadata(deps: ApiDeps): KafkaApi {
 }
 
 function responseOf(
-  found: Metadata,
+  found: DescribedMetadata,
   request: MetadataRequest,
   { caller, client, version }: KafkaCall,
   deps: ApiDeps,
@@ -88,11 +88,11 @@ function responseOf(
     const topicAuthorizedOperations =
       request.includeTopicAuthorizedOperations && !isRefused
         ? authorizedOperations(deps.topics, caller, 'topic', topic.name)
-        : NOT_ASKED;
+        : OPERATIONS_NOT_REQUESTED;
     if ('error' in topic) {
       const name = nameIn(version, topic.id === undefined ? topic.name : null);
       return metadataResponseTopic({
-        errorCode: errorNumber(topic.error),
+        errorCode: kafkaErrorCode(topic.error),
         name,
         topicId: topic.id ?? ZERO_UUID,
         topicAuthorizedOperations,
@@ -109,11 +109,11 @@ function responseOf(
   return metadataResponse({
     brokers: brokers.map((endpoint) => metadataResponseBroker(endpoint)),
     clusterId: found.clusterId,
-    controllerId: controllerAmong(brokers, deps),
+    controllerId: pickReportedController(brokers, deps),
     topics,
     clusterAuthorizedOperations: request.includeClusterAuthorizedOperations
       ? authorizedOperations(deps.topics, caller, 'cluster')
-      : NOT_ASKED,
+      : OPERATIONS_NOT_REQUESTED,
   });
 }
 
@@ -121,7 +121,7 @@ function responseOf(
  * Picks the broker to report as the controller. Clients send it admin requests such as
  * CreateTopics. Any broker will do, because all forward those requests to the real controller.
  */
-export function controllerAmong(
+export function pickReportedController(
   brokers: readonly Endpoint[],
   { topics, brokerId }: ApiDeps,
 ): number {
@@ -137,7 +137,7 @@ export function controllerAmong(
  * id; the Java client sends an empty name with each id. Duplicates are removed, or a small request
  * that repeats a large topic could cause a response of any size.
  */
-function wantedIn(topics: readonly MetadataRequestTopic[]): readonly WantedTopic[] {
+function wantedIn(topics: readonly MetadataRequestTopic[]): readonly RequestedTopic[] {
   checkCount('topics', topics.length);
   const ids = new Set(topics.map(({ topicId }) => topicId));
   ids.delete(ZERO_UUID);

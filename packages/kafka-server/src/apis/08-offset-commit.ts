@@ -1,6 +1,6 @@
 /** OffsetCommit: stores a consumer group's committed offsets. */
 import { partitionName } from '@relevo/base/ids';
-import { isFrozenRefusal } from '@relevo/controller/topics/topic-state';
+import { isFrozenTopicError } from '@relevo/controller/topics/topic-state';
 import { OffsetCommitApi } from '@relevo/kafka-protocol/gen/apis';
 import type {
   OffsetCommitRequest,
@@ -13,8 +13,8 @@ import {
 } from '@relevo/kafka-protocol/gen/offset-commit-response';
 import type { OffsetCommitResponse } from '@relevo/kafka-protocol/gen/offset-commit-response';
 import { checkCount } from '@relevo/services/core/request-limits';
-import { errorNumber } from '../error-numbers.ts';
-import { claimOf } from '../group-api.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
+import { memberIdentityOf } from '../group-api.ts';
 import type { GroupApi, GroupRequestContext } from '../group-api.ts';
 
 /** The first OffsetCommit version for KIP-848 consumer groups, with their error codes. */
@@ -33,7 +33,7 @@ export const OFFSET_COMMIT: GroupApi<'commitOffsets', OffsetCommitRequest, Offse
       topics.reduce((sum, { partitions }) => sum + 1 + partitions.length, 0),
     );
     return {
-      ...claimOf(request, generationIdOrMemberEpoch),
+      ...memberIdentityOf(request, generationIdOrMemberEpoch),
       retentionMs: retentionTimeMs < 0 ? undefined : retentionTimeMs,
       offsets: topics.flatMap((topic) => {
         const name = nameOf(topic, context) ?? '';
@@ -53,20 +53,20 @@ export const OFFSET_COMMIT: GroupApi<'commitOffsets', OffsetCommitRequest, Offse
   answer: (refusals, request, context) => {
     const codes = new Map(
       refusals
-        .filter((one) => !isFrozenRefusal(one))
+        .filter((one) => !isFrozenTopicError(one))
         .map(({ topic, partition, code }) => [
           partitionName(topic, partition),
-          knownTo(context.version, errorNumber(code)),
+          knownTo(context.version, kafkaErrorCode(code)),
         ]),
     );
     // If a topic is temporarily read-only ("frozen"), report a retriable error even for partitions
     // whose commit succeeded. Some clients retry a commit only if all its partitions have failed.
-    const otherwise = refusals.some(isFrozenRefusal) ? 'COORDINATOR_LOAD_IN_PROGRESS' : 'NONE';
+    const otherwise = refusals.some(isFrozenTopicError) ? 'COORDINATOR_LOAD_IN_PROGRESS' : 'NONE';
     return responseOf(request, (topic, partition) => {
       if (refusals.length === 0) return 0;
       const name = nameOf(topic, context);
-      if (name === undefined) return errorNumber('UNKNOWN_TOPIC_ID');
-      return codes.get(partitionName(name, partition)) ?? errorNumber(otherwise);
+      if (name === undefined) return kafkaErrorCode('UNKNOWN_TOPIC_ID');
+      return codes.get(partitionName(name, partition)) ?? kafkaErrorCode(otherwise);
     });
   },
   refuse: ({ errorCode }, request, version) =>
@@ -99,7 +99,9 @@ const responseOf = (
 
 function knownTo(version: number, errorCode: number): number {
   if (version >= OF_CONSUMER_GROUPS) return errorCode;
-  if (errorCode === errorNumber('GROUP_ID_NOT_FOUND')) return errorNumber('ILLEGAL_GENERATION');
-  if (errorCode === errorNumber('STALE_MEMBER_EPOCH')) return errorNumber('UNSUPPORTED_VERSION');
+  if (errorCode === kafkaErrorCode('GROUP_ID_NOT_FOUND'))
+    return kafkaErrorCode('ILLEGAL_GENERATION');
+  if (errorCode === kafkaErrorCode('STALE_MEMBER_EPOCH'))
+    return kafkaErrorCode('UNSUPPORTED_VERSION');
   return errorCode;
 }

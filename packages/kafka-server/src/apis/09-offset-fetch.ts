@@ -24,14 +24,14 @@ import type {
 } from '@relevo/kafka-protocol/gen/offset-fetch-response';
 import { MIRROR_CLIENT_ID } from '@relevo/kafka-protocol/mirror-source-api';
 import { checkCount } from '@relevo/services/core/request-limits';
-import { api, logFieldsOf } from '../api.ts';
+import { defineApi, logFieldsOf } from '../api.ts';
 import type { KafkaApi, KafkaCall } from '../api.ts';
-import { errorNumber, wireErrorOf } from '../error-numbers.ts';
-import { groupsFor, withCoordinatorCodes } from '../group-api.ts';
+import { kafkaErrorCode, wireErrorOf } from '../error-numbers.ts';
+import { groupServiceFor, withCoordinatorErrorCodes } from '../group-api.ts';
 import type { GroupApiDeps } from '../group-api.ts';
-import { inParts } from '../in-parts.ts';
-import type { PartsDeps } from '../in-parts.ts';
-import { joined } from '../joined.ts';
+import { processInSlices } from '../in-parts.ts';
+import type { SlicedWorkDeps } from '../in-parts.ts';
+import { mergeByKey } from '../joined.ts';
 
 /** The first OffsetFetch version with an error for the whole group, not only per partition. */
 const WITH_ERROR = 2;
@@ -40,13 +40,13 @@ const WITH_GROUPS = 8;
 /** From this version on, topics have ids instead of names. */
 const WITH_TOPIC_IDS = 10;
 
-export const offsetFetch = (deps: GroupApiDeps & PartsDeps): KafkaApi =>
-  api(deps, {
+export const offsetFetch = (deps: GroupApiDeps & SlicedWorkDeps): KafkaApi =>
+  defineApi(deps, {
     ...OffsetFetchApi,
     handle: async (request, call) => {
       const groups = groupsOf(request, call.version);
       checkCount('groups', groups.length);
-      const found = await inParts(deps, withoutRepeats(groups), {
+      const found = await processInSlices(deps, withoutRepeats(groups), {
         key: OffsetFetchApi.key,
         caller: call.caller,
         sizeOf: ({ topics }) => (topics ?? []).reduce((sum, topic) => sum + sizeOf(topic), 1),
@@ -85,7 +85,7 @@ const groupsOf = (
 const withoutRepeats = (
   groups: readonly OffsetFetchRequestGroup[],
 ): readonly OffsetFetchRequestGroup[] =>
-  joined<OffsetFetchRequestGroup, OffsetFetchRequestTopics | null>(
+  mergeByKey<OffsetFetchRequestGroup, OffsetFetchRequestTopics | null>(
     groups,
     ({ groupId }) => groupId,
     // Null asks for all topics.
@@ -99,7 +99,7 @@ const withoutRepeats = (
 const topicsOnce = (
   topics: readonly OffsetFetchRequestTopics[],
 ): readonly OffsetFetchRequestTopics[] =>
-  joined(
+  mergeByKey(
     topics,
     ({ name, topicId }) => `${name}/${topicId}`,
     ({ partitionIndexes }) => partitionIndexes,
@@ -120,13 +120,13 @@ const sizeOf = ({ partitionIndexes }: OffsetFetchRequestTopics): number =>
 
 /** If one part fails for the whole group, that is the answer: the others would look complete. */
 async function fetchInParts(
-  deps: GroupApiDeps & PartsDeps,
+  deps: GroupApiDeps & SlicedWorkDeps,
   group: OffsetFetchRequestGroup,
   call: KafkaCall,
   request: OffsetFetchRequest,
 ): Promise<OffsetFetchResponseGroup> {
   if (group.topics === null) return fetchGroup(deps, group, call, request);
-  const parts = await inParts(deps, group.topics, {
+  const parts = await processInSlices(deps, group.topics, {
     key: OffsetFetchApi.key,
     caller: call.caller,
     sizeOf,
@@ -149,8 +149,8 @@ async function fetchGroup(
 ): Promise<OffsetFetchResponseGroup> {
   const { caller, version } = call;
   const groupService = deps.workarounds.forwardsOffsetFetch(call)
-    ? deps.groupService.passingOn
-    : groupsFor(deps, call);
+    ? deps.groupService.forwarding
+    : groupServiceFor(deps, call);
   const topics = groupService.catalog;
   const find = (topic: OffsetFetchRequestTopics): string | undefined =>
     version >= WITH_TOPIC_IDS ? topics.byId(topic.topicId)?.name : topic.name;
@@ -170,7 +170,7 @@ async function fetchGroup(
         return name === undefined || partitions.length === 0 ? [] : [{ topic: name, partitions }];
       }),
     });
-    const { offsets, refusals } = await withCoordinatorCodes(asked);
+    const { offsets, refusals } = await withCoordinatorErrorCodes(asked);
     const byTopic = new Map<string, Map<number, FetchedOffset>>();
     for (const offset of offsets) {
       const partitions = byTopic.get(offset.topic);
@@ -185,7 +185,7 @@ async function fetchGroup(
         const name = find(topic);
         const found = byTopic.get(name ?? '');
         const code = name === undefined ? 'UNKNOWN_TOPIC_ID' : refusals.get(name)?.code;
-        const errorCode = errorNumber(code ?? 'NONE');
+        const errorCode = kafkaErrorCode(code ?? 'NONE');
         return offsetFetchResponseTopics({
           name: topic.name,
           topicId: topic.topicId,
@@ -232,7 +232,8 @@ const partitionOf = (
     committedOffset: committed?.offset ?? -1,
     committedLeaderEpoch: committed?.leaderEpoch ?? -1,
     metadata: committed?.metadata ?? '',
-    errorCode: committed?.isUnstable === true ? errorNumber('UNSTABLE_OFFSET_COMMIT') : errorCode,
+    errorCode:
+      committed?.isUnstable === true ? kafkaErrorCode('UNSTABLE_OFFSET_COMMIT') : errorCode,
   });
 
 function refused(

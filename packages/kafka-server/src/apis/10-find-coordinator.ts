@@ -13,13 +13,13 @@ import type {
   FindCoordinatorResponse,
 } from '@relevo/kafka-protocol/gen/find-coordinator-response';
 import { distinct } from '@relevo/services/core/request-limits';
-import type { Transactions } from '@relevo/transactions/services/transactions';
-import { api } from '../api.ts';
+import type { TransactionService } from '@relevo/transactions/services/transactions';
+import { defineApi } from '../api.ts';
 import type { Endpoint, KafkaApi, KafkaCall } from '../api.ts';
-import type { Endpoints } from '../endpoints.ts';
-import { errorNumber, wireErrorOf } from '../error-numbers.ts';
+import type { BrokerEndpoints } from '../endpoints.ts';
+import { kafkaErrorCode, wireErrorOf } from '../error-numbers.ts';
 import type { WireError } from '../error-numbers.ts';
-import { retriedCode } from '../retried-codes.ts';
+import { toRetriableCode } from '../retried-codes.ts';
 
 /** From this version on, a request can have several keys. */
 const WITH_KEYS = 4;
@@ -30,12 +30,12 @@ const TRANSACTION = 1;
 export interface FindCoordinatorDeps {
   readonly logger: Logger;
   readonly groupService: Pick<GroupService, 'locate'>;
-  readonly transactions: Pick<Transactions, 'locate'>;
-  readonly endpoints: Endpoints;
+  readonly transactions: Pick<TransactionService, 'locate'>;
+  readonly endpoints: BrokerEndpoints;
 }
 
 export const findCoordinator = (deps: FindCoordinatorDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...FindCoordinatorApi,
     isUrgent: true,
     handle: async (request, call) => {
@@ -71,7 +71,9 @@ const responseOf = (
 };
 
 function nobody(key: string, error: WireError): Coordinator {
-  const errorCode = errorNumber(retriedCode('findCoordinator', errorCodeOf(error.errorCode)));
+  const errorCode = kafkaErrorCode(
+    toRetriableCode('findCoordinator', errorCodeOf(error.errorCode)),
+  );
   return coordinator({ ...error, errorCode, key, nodeId: -1, port: -1 });
 }
 

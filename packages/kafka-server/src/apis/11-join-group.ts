@@ -8,7 +8,7 @@ import {
   joinGroupResponseMember,
 } from '@relevo/kafka-protocol/gen/join-group-response';
 import type { JoinGroupResponse } from '@relevo/kafka-protocol/gen/join-group-response';
-import { errorNumber } from '../error-numbers.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
 import type { GroupApi } from '../group-api.ts';
 
 /** The `protocolName` that means "none": null from version 7 on, and "" before. */
@@ -34,7 +34,7 @@ export const JOIN_GROUP: GroupApi<'joinGroup', JoinGroupRequest, JoinGroupRespon
   answer: (answer, _request, { version }) => {
     const { memberId } = answer;
     if (answer.mustJoinAgain) {
-      const errorCode = errorNumber('MEMBER_ID_REQUIRED');
+      const errorCode = kafkaErrorCode('MEMBER_ID_REQUIRED');
       return joinGroupResponse({ errorCode, memberId, protocolName: noProtocol(version) });
     }
     return joinGroupResponse({

@@ -8,7 +8,7 @@ import {
 } from '@relevo/kafka-protocol/gen/leave-group-response';
 import type { LeaveGroupResponse } from '@relevo/kafka-protocol/gen/leave-group-response';
 import { checkCount } from '@relevo/services/core/request-limits';
-import { errorNumber } from '../error-numbers.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
 import type { GroupApi } from '../group-api.ts';
 
 /** From this version on, several members can leave at once. */
@@ -34,7 +34,7 @@ export const LEAVE_GROUP: GroupApi<'leaveGroup', LeaveGroupRequest, LeaveGroupRe
       memberResponse({
         memberId,
         groupInstanceId: instanceId ?? null,
-        errorCode: errorNumber(code),
+        errorCode: kafkaErrorCode(code),
       }),
     );
     if (version >= WITH_MEMBERS) return leaveGroupResponse({ members });

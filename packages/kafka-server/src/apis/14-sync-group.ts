@@ -4,8 +4,8 @@ import { SyncGroupApi } from '@relevo/kafka-protocol/gen/apis';
 import type { SyncGroupRequest } from '@relevo/kafka-protocol/gen/sync-group-request';
 import { syncGroupResponse } from '@relevo/kafka-protocol/gen/sync-group-response';
 import type { SyncGroupResponse } from '@relevo/kafka-protocol/gen/sync-group-response';
-import { errorNumber } from '../error-numbers.ts';
-import { claimOf } from '../group-api.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
+import { memberIdentityOf } from '../group-api.ts';
 import type { GroupApi } from '../group-api.ts';
 
 export const SYNC_GROUP: GroupApi<'syncGroup', SyncGroupRequest, SyncGroupResponse> = {
@@ -18,7 +18,7 @@ export const SYNC_GROUP: GroupApi<'syncGroup', SyncGroupRequest, SyncGroupRespon
       throw new ApiError('INCONSISTENT_GROUP_PROTOCOL', message);
     }
     return {
-      ...claimOf(request, generationId),
+      ...memberIdentityOf(request, generationId),
       protocolType: protocolType ?? undefined,
       protocol: protocolName ?? undefined,
       assignments,
@@ -31,8 +31,8 @@ export const SYNC_GROUP: GroupApi<'syncGroup', SyncGroupRequest, SyncGroupRespon
     // return REBALANCE_IN_PROGRESS, which makes the members rejoin.
     syncGroupResponse({
       errorCode:
-        errorCode === errorNumber('COORDINATOR_LOAD_IN_PROGRESS')
-          ? errorNumber('REBALANCE_IN_PROGRESS')
+        errorCode === kafkaErrorCode('COORDINATOR_LOAD_IN_PROGRESS')
+          ? kafkaErrorCode('REBALANCE_IN_PROGRESS')
           : errorCode,
     }),
 };

@@ -9,29 +9,32 @@ import {
 } from '@relevo/kafka-protocol/gen/describe-groups-response';
 import type { DescribedGroup } from '@relevo/kafka-protocol/gen/describe-groups-response';
 import { distinct } from '@relevo/services/core/request-limits';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { NOT_ASKED, authorizedOperations as operationsOf } from '../authorized-operations.ts';
-import { errorNumber, wireErrorOf } from '../error-numbers.ts';
+import {
+  OPERATIONS_NOT_REQUESTED,
+  authorizedOperations as operationsOf,
+} from '../authorized-operations.ts';
+import { kafkaErrorCode, wireErrorOf } from '../error-numbers.ts';
 import type { WireError } from '../error-numbers.ts';
-import { groupsFor, hostText, withCoordinatorCodes } from '../group-api.ts';
+import { groupServiceFor, formatClientHost, withCoordinatorErrorCodes } from '../group-api.ts';
 import type { GroupApiDeps } from '../group-api.ts';
 
 /** The first version that reports GROUP_ID_NOT_FOUND. Older ones only show the group as Dead. */
 const WITH_MISSING_GROUPS = 6;
 
 export const describeGroups = (deps: GroupApiDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...DescribeGroupsApi,
     handle: async ({ groups: ids, includeAuthorizedOperations }, call) => {
       const { caller, version } = call;
       const groups = distinct('groups', ids).map(async (group) => {
         const authorizedOperations = includeAuthorizedOperations
           ? operationsOf(deps.topics, caller, 'group', group)
-          : NOT_ASKED;
+          : OPERATIONS_NOT_REQUESTED;
         try {
-          const asked = groupsFor(deps, call).callHere(caller, 'describeGroup', { group });
-          const description = await withCoordinatorCodes(asked);
+          const asked = groupServiceFor(deps, call).callHere(caller, 'describeGroup', { group });
+          const description = await withCoordinatorErrorCodes(asked);
           return describedGroup({ ...described(description), authorizedOperations });
         } catch (thrown) {
           // Only describing a KIP-848 group checks topic ACLs, so TOPIC_AUTHORIZATION_FAILED means
@@ -67,7 +70,7 @@ function described(description: GroupDescription): Partial<DescribedGroup> {
         memberId,
         groupInstanceId: instanceId ?? null,
         clientId: caller.clientId,
-        clientHost: hostText(caller),
+        clientHost: formatClientHost(caller),
         ...(classic !== undefined && {
           memberAssignment: classic.assignment,
           // Omit member metadata during a rebalance: it depends on the assignor, not yet chosen.
@@ -79,7 +82,7 @@ function described(description: GroupDescription): Partial<DescribedGroup> {
 }
 
 function refused(groupId: string, error: WireError, version: number): DescribedGroup {
-  if (error.errorCode !== errorNumber('GROUP_ID_NOT_FOUND')) {
+  if (error.errorCode !== kafkaErrorCode('GROUP_ID_NOT_FOUND')) {
     return describedGroup({ groupId, ...error });
   }
   const dead = { groupId, groupState: 'Dead' };

@@ -5,9 +5,9 @@ import type { GroupService } from '@relevo/groups/group-service';
 import { ListGroupsApi } from '@relevo/kafka-protocol/gen/apis';
 import { listGroupsResponse, listedGroup } from '@relevo/kafka-protocol/gen/list-groups-response';
 import { checkCount } from '@relevo/services/core/request-limits';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { errorNumber } from '../error-numbers.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
 
 export interface ListGroupsDeps {
   readonly logger: Logger;
@@ -15,7 +15,7 @@ export interface ListGroupsDeps {
 }
 
 export const listGroups = (deps: ListGroupsDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...ListGroupsApi,
     handle: async ({ statesFilter, typesFilter }, { caller }) => {
       checkCount('filters', statesFilter.length + typesFilter.length);
@@ -40,8 +40,8 @@ export const listGroups = (deps: ListGroupsDeps): KafkaApi =>
         // NOT_COORDINATOR means that a coordinator has just moved, but tools retry only if they get
         // COORDINATOR_NOT_AVAILABLE instead.
         errorCode:
-          errorCode === errorNumber('NOT_COORDINATOR')
-            ? errorNumber('COORDINATOR_NOT_AVAILABLE')
+          errorCode === kafkaErrorCode('NOT_COORDINATOR')
+            ? kafkaErrorCode('COORDINATOR_NOT_AVAILABLE')
             : errorCode,
       }),
   });

@@ -2,12 +2,12 @@
 import { defined } from '@relevo/base/assert';
 import { SaslHandshakeApi } from '@relevo/kafka-protocol/gen/apis';
 import type { ApiDeps } from '../api-deps.ts';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { errorNumber } from '../error-numbers.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
 
 export const saslHandshake = (deps: ApiDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...SaslHandshakeApi,
     handle: async ({ mechanism }, call) => {
       const { caller, client, version } = call;
@@ -20,7 +20,7 @@ export const saslHandshake = (deps: ApiDeps): KafkaApi =>
     refuse: ({ errorCode, errorMessage: reason }, _, { caller, client }) => {
       // Log the reason, because the response has no field for an error message.
       deps.logger.warn('a Kafka client cannot log in', { peer: client.peer, reason });
-      if (errorCode === errorNumber('LOGIN_UNAVAILABLE')) {
+      if (errorCode === kafkaErrorCode('LOGIN_UNAVAILABLE')) {
         deps.workarounds.count('early_disconnect');
         client.close();
       }

@@ -10,13 +10,13 @@ import { SourceAnswerCodec, SourceQuestionCodec } from '@relevo/rpc/gen/cluster/
 import type { SourceQuestion } from '@relevo/rpc/gen/cluster/mirror-source';
 import type { Caller } from '@relevo/services/core/caller';
 import type { ApiDeps } from '../api-deps.ts';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { handleEntries } from '../entries.ts';
 import type { WireError } from '../error-numbers.ts';
 
 export const mirrorSource = (deps: ApiDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...MirrorSourceApi,
     handle: async ({ authBytes }, { caller }) => {
       const question = questionIn(authBytes);

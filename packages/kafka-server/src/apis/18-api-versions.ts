@@ -13,11 +13,11 @@ import {
 import type { ApiVersion } from '@relevo/kafka-protocol/gen/api-versions-response';
 import { ApiVersionsApi } from '@relevo/kafka-protocol/gen/apis';
 import { MIRROR_CLIENT_ID, MirrorSourceApi } from '@relevo/kafka-protocol/mirror-source-api';
-import type { Topics } from '@relevo/services/core/topics';
-import { api } from '../api.ts';
+import type { TopicMetadataService } from '@relevo/services/core/topics';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { errorNumber } from '../error-numbers.ts';
-import type { Workarounds } from '../workarounds.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
+import type { ClientWorkarounds } from '../workarounds.ts';
 
 /**
  * The Kafka feature flags that ApiVersions reports. Each is reported as enabled (finalized) at its
@@ -63,14 +63,14 @@ const announced = (apis: Iterable<KafkaApi>, clientId?: string): readonly ApiVer
 
 export interface ApiVersionsDeps {
   readonly logger: Logger;
-  readonly workarounds: Workarounds;
-  readonly topics: Pick<Topics, 'metadataVersion'>;
+  readonly workarounds: ClientWorkarounds;
+  readonly topics: Pick<TopicMetadataService, 'metadataVersion'>;
   /** Returns all APIs that the broker serves, including ApiVersions itself. */
   readonly apis: () => Iterable<KafkaApi>;
 }
 
 export const apiVersions = (deps: ApiVersionsDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...ApiVersionsApi,
     handle: (request, call) => {
       if (call.version >= NAMED_FROM) checkSoftware(request);
@@ -106,7 +106,7 @@ export const unsupportedApiVersions = (
   apis: Iterable<KafkaApi>,
   correlationId: number,
 ): readonly Uint8Array[] => {
-  const errorCode = errorNumber('UNSUPPORTED_VERSION');
+  const errorCode = kafkaErrorCode('UNSUPPORTED_VERSION');
   const message = apiVersionsResponse({ errorCode, apiKeys: announced(apis) });
   return responseFrame(ApiVersionsApi.response, message, 0, correlationId, true);
 };

@@ -16,15 +16,15 @@ import type { NewTopic } from '@relevo/services/core/admin';
 import type { Caller } from '@relevo/services/core/caller';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
-import { topicEntry } from '../config-entries.ts';
-import { entriesApi } from '../entries.ts';
-import { errorNumber } from '../error-numbers.ts';
+import { topicConfigEntry } from '../config-entries.ts';
+import { definePerEntryApi } from '../entries.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
 
 /** As a partition count or replication factor, this value asks for the cluster's default. */
 const BY_DEFAULT = -1;
 
 export const createTopics = (deps: ApiDeps): KafkaApi =>
-  entriesApi(deps, {
+  definePerEntryApi(deps, {
     ...CreateTopicsApi,
     entriesOf: ({ topics }) => topics,
     keyOf: ({ name }) => name,
@@ -49,14 +49,14 @@ async function create(
     settings,
   } = await admin.createTopic(caller, topic);
   const configs = (settings ?? [])
-    .map((setting) => topicEntry(setting, ofBroker))
+    .map((setting) => topicConfigEntry(setting, ofBroker))
     .map((entry) =>
       creatableTopicConfigs({ ...entry, value: topic.config.get(entry.name) ?? entry.value }),
     );
   const counts = settings && { numPartitions, replicationFactor };
   // With `validateOnly`, no topic was created, so return no topic id.
   const id = validateOnly ? {} : { topicId };
-  const topicConfigErrorCode = settings ? 0 : errorNumber('TOPIC_AUTHORIZATION_FAILED');
+  const topicConfigErrorCode = settings ? 0 : kafkaErrorCode('TOPIC_AUTHORIZATION_FAILED');
   return creatableTopicResult({
     name: topic.name,
     ...id,

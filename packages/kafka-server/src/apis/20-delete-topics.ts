@@ -12,11 +12,11 @@ import type { DeletableTopicResult } from '@relevo/kafka-protocol/gen/delete-top
 import type { Caller } from '@relevo/services/core/caller';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
-import { entriesApi } from '../entries.ts';
+import { definePerEntryApi } from '../entries.ts';
 import { wireErrorOf } from '../error-numbers.ts';
 
 export const deleteTopics = (deps: ApiDeps): KafkaApi =>
-  entriesApi(deps, {
+  definePerEntryApi(deps, {
     ...DeleteTopicsApi,
     entriesOf: ({ topics, topicNames }) => [
       ...topics,

@@ -3,10 +3,10 @@ import { DeleteRecordsApi } from '@relevo/kafka-protocol/gen/apis';
 import { deleteRecordsResponse } from '@relevo/kafka-protocol/gen/delete-records-response';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
-import { partitionsApi } from '../entries.ts';
+import { definePerPartitionApi } from '../entries.ts';
 
 export const deleteRecords = (deps: ApiDeps): KafkaApi =>
-  partitionsApi(deps, {
+  definePerPartitionApi(deps, {
     ...DeleteRecordsApi,
     ask: ({ topics, timeoutMs }, { caller }) => {
       const deletions = topics.flatMap(({ name, partitions }) =>

@@ -6,21 +6,21 @@
  */
 import { InitProducerIdApi } from '@relevo/kafka-protocol/gen/apis';
 import { initProducerIdResponse } from '@relevo/kafka-protocol/gen/init-producer-id-response';
-import type { Transactions } from '@relevo/transactions/services/transactions';
+import type { TransactionService } from '@relevo/transactions/services/transactions';
 import type { ApiDeps } from '../api-deps.ts';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { errorNumber } from '../error-numbers.ts';
-import { coordinatorError, reachOf } from '../transaction-api.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
+import { coordinatorError, forwardingModeOf } from '../transaction-api.ts';
 
 /** The highest version announced. Version 6 is for two-phase commits driven from outside Kafka. */
 const VERSION_MAX = 5;
 const KNOWN_FROM = { fenced: 4, abortable: 5 };
 
-type Deps = ApiDeps & { readonly transactions: Transactions };
+type Deps = ApiDeps & { readonly transactions: TransactionService };
 
 export const initProducerId = (deps: Deps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...InitProducerIdApi,
     announced: [0, VERSION_MAX],
     handle: async (request, call) => {
@@ -40,17 +40,17 @@ export const initProducerId = (deps: Deps): KafkaApi =>
         await deps.transactions.initProducer(
           call.caller,
           { transactionalId, timeoutMs, current },
-          reachOf(call),
+          forwardingModeOf(call),
         ),
       );
     },
     refuse: (error, { transactionalId }, { version }) => {
       if (transactionalId !== null) return refused(coordinatorError(error, version, KNOWN_FROM));
-      if (error.errorCode === errorNumber('CLUSTER_AUTHORIZATION_FAILED'))
+      if (error.errorCode === kafkaErrorCode('CLUSTER_AUTHORIZATION_FAILED'))
         return refused(error.errorCode);
       // Make the client retry, as Kafka does. Other errors would make it give up, although producer
       // ids are unavailable only until there is a controller.
-      return refused(errorNumber('COORDINATOR_LOAD_IN_PROGRESS'));
+      return refused(kafkaErrorCode('COORDINATOR_LOAD_IN_PROGRESS'));
     },
   });
 

@@ -6,10 +6,10 @@ import {
 } from '@relevo/kafka-protocol/gen/offset-for-leader-epoch-response';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
-import { partitionsApi } from '../entries.ts';
+import { definePerPartitionApi } from '../entries.ts';
 
 export const offsetForLeaderEpoch = (deps: ApiDeps): KafkaApi =>
-  partitionsApi(deps, {
+  definePerPartitionApi(deps, {
     ...OffsetForLeaderEpochApi,
     onlyReads: true,
     ask: ({ topics }, { caller }) => {

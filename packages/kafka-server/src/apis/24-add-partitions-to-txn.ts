@@ -16,19 +16,19 @@ import type {
 } from '@relevo/kafka-protocol/gen/add-partitions-to-txn-response';
 import { AddPartitionsToTxnApi } from '@relevo/kafka-protocol/gen/apis';
 import { checkCount } from '@relevo/services/core/request-limits';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi, KafkaCall } from '../api.ts';
 import { handleEntries } from '../entries.ts';
-import { errorNumber } from '../error-numbers.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
 import type { WireError } from '../error-numbers.ts';
-import { coordinatorError, reachOf } from '../transaction-api.ts';
+import { coordinatorError, forwardingModeOf } from '../transaction-api.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
 
 const BATCHED_FROM = 4;
 const KNOWN_FROM = { fenced: 2, abortable: 5 };
 
 export const addPartitionsToTxn = (deps: TransactionApiDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...AddPartitionsToTxnApi,
     handle: async (request, call) => {
       const { version } = call;
@@ -77,9 +77,9 @@ async function add(
   const { verifyOnly, topics, ...claim } = transaction;
   if (verifyOnly) throw new ApiError('INVALID_REQUEST', "only Kafka's brokers verify transactions");
   const named = topics.map(({ name, partitions }) => ({ topic: name, partitions }));
-  const codes = await transactions.addPartitions(call.caller, claim, named, reachOf(call));
+  const codes = await transactions.addPartitions(call.caller, claim, named, forwardingModeOf(call));
   let next = 0;
-  return resultOf(transaction, () => errorNumber(codes[next++] ?? 'NONE'));
+  return resultOf(transaction, () => kafkaErrorCode(codes[next++] ?? 'NONE'));
 }
 
 function refused(

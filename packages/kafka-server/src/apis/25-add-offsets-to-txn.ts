@@ -1,19 +1,22 @@
 /** AddOffsetsToTxn: a producer with transaction.version 1 names a group before it commits offsets for it. */
 import { addOffsetsToTxnResponse } from '@relevo/kafka-protocol/gen/add-offsets-to-txn-response';
 import { AddOffsetsToTxnApi } from '@relevo/kafka-protocol/gen/apis';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { coordinatorError, reachOf } from '../transaction-api.ts';
+import { coordinatorError, forwardingModeOf } from '../transaction-api.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
-import type { Workarounds } from '../workarounds.ts';
+import type { ClientWorkarounds } from '../workarounds.ts';
 
 const KNOWN_FROM = { fenced: 2, abortable: 4 };
 
-export const addOffsetsToTxn = (deps: TransactionApiDeps, workarounds: Workarounds): KafkaApi =>
-  api(deps, {
+export const addOffsetsToTxn = (
+  deps: TransactionApiDeps,
+  workarounds: ClientWorkarounds,
+): KafkaApi =>
+  defineApi(deps, {
     ...AddOffsetsToTxnApi,
     handle: async ({ groupId, ...claim }, call) => {
-      await deps.transactions.addOffsets(call.caller, claim, groupId, reachOf(call));
+      await deps.transactions.addOffsets(call.caller, claim, groupId, forwardingModeOf(call));
       workarounds.wakeIfStalled(call);
       return addOffsetsToTxnResponse({});
     },

@@ -4,9 +4,9 @@
  */
 import { EndTxnApi } from '@relevo/kafka-protocol/gen/apis';
 import { endTxnResponse } from '@relevo/kafka-protocol/gen/end-txn-response';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { coordinatorError, reachOf } from '../transaction-api.ts';
+import { coordinatorError, forwardingModeOf } from '../transaction-api.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
 
 /** The first EndTxn version that bumps the producer's epoch, and returns the new one (transaction.version 2). */
@@ -14,13 +14,17 @@ const NEW_EPOCH_FROM = 5;
 const KNOWN_FROM = { fenced: 2, abortable: 4 };
 
 export const endTxn = (deps: TransactionApiDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...EndTxnApi,
     handle: async ({ committed, ...claim }, call) => {
       const result = committed ? 'commit' : 'abort';
       const version = call.version >= NEW_EPOCH_FROM ? 2 : 1;
       return endTxnResponse(
-        await deps.transactions.end(call.caller, { ...claim, result, version }, reachOf(call)),
+        await deps.transactions.end(
+          call.caller,
+          { ...claim, result, version },
+          forwardingModeOf(call),
+        ),
       );
     },
     refuse: (error, _, { version }) =>

@@ -11,7 +11,7 @@ import type {
 import type { WriteTxnMarkersResponse } from '@relevo/kafka-protocol/gen/write-txn-markers-response';
 import type { Caller } from '@relevo/services/core/caller';
 import { checkCount } from '@relevo/services/core/request-limits';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { wireErrorOf } from '../error-numbers.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
@@ -20,7 +20,7 @@ import type { TransactionApiDeps } from '../transaction-api.ts';
 const PARTITIONS_MAX = 100;
 
 export const writeTxnMarkers = (deps: TransactionApiDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...WriteTxnMarkersApi,
     handle: async (request, { caller }) => {
       const topics = request.markers.flatMap((marker) => marker.topics);

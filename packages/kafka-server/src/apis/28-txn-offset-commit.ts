@@ -5,18 +5,18 @@
 import type { ErrorCode } from '@relevo/base/errors';
 import { errorCodeOf } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
-import { isFrozenRefusal } from '@relevo/controller/topics/topic-state';
+import { isFrozenTopicError } from '@relevo/controller/topics/topic-state';
 import type { CommitInTransaction } from '@relevo/coordination/groups/group-calls';
 import { TxnOffsetCommitApi } from '@relevo/kafka-protocol/gen/apis';
 import type { TxnOffsetCommitRequest } from '@relevo/kafka-protocol/gen/txn-offset-commit-request';
 import { txnOffsetCommitResponse } from '@relevo/kafka-protocol/gen/txn-offset-commit-response';
 import type { TxnOffsetCommitResponse } from '@relevo/kafka-protocol/gen/txn-offset-commit-response';
 import { checkCount } from '@relevo/services/core/request-limits';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { errorNumber } from '../error-numbers.ts';
-import { claimOf } from '../group-api.ts';
-import { retriedCode } from '../retried-codes.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
+import { memberIdentityOf } from '../group-api.ts';
+import { toRetriableCode } from '../retried-codes.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
 
 /** The highest TxnOffsetCommit version of KafkaJS, which retries this API only on UNKNOWN_TOPIC_OR_PARTITION. */
@@ -34,7 +34,7 @@ const INSTEAD: Partial<Record<ErrorCode, ErrorCode>> = {
 };
 
 export const txnOffsetCommit = (deps: TransactionApiDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...TxnOffsetCommitApi,
     handle: async (request, { caller, version }) => {
       const transaction = { transactionalId: request.transactionalId, adds: version >= ADDING };
@@ -43,7 +43,7 @@ export const txnOffsetCommit = (deps: TransactionApiDeps): KafkaApi =>
         commitOf(request),
         transaction,
       );
-      const final = refusals.filter((one) => !isFrozenRefusal(one));
+      const final = refusals.filter((one) => !isFrozenTopicError(one));
       const codes = new Map(final.map((at) => [partitionName(at.topic, at.partition), at.code]));
       // If a topic is temporarily read-only ("frozen"), report a retriable error even for
       // partitions whose commit succeeded. Some clients retry a commit only if all its partitions
@@ -62,7 +62,7 @@ function commitOf(request: TxnOffsetCommitRequest): CommitInTransaction {
   const count = topics.reduce((sum, { partitions }) => sum + 1 + partitions.length, 0);
   checkCount('partitions', count);
   return {
-    ...claimOf(request, generationId),
+    ...memberIdentityOf(request, generationId),
     producer: { producerId, producerEpoch },
     isAnonymous: generationId < 0 && memberId === '' && groupInstanceId === null,
     offsets: topics.flatMap(({ name, partitions }) =>
@@ -88,7 +88,7 @@ const responseOf = (
       name,
       partitions: partitions.map(({ partitionIndex }) => ({
         partitionIndex,
-        errorCode: errorNumber(knownTo(version, codeOf(partitionName(name, partitionIndex)))),
+        errorCode: kafkaErrorCode(knownTo(version, codeOf(partitionName(name, partitionIndex)))),
       })),
     })),
   });
@@ -96,4 +96,4 @@ const responseOf = (
 const knownTo = (version: number, code: ErrorCode): ErrorCode =>
   code === 'TRANSACTION_ABORTABLE' && version < WITH_ABORTABLE
     ? 'INVALID_TXN_STATE'
-    : (INSTEAD[code] ?? retriedCode('transactionOffsets', code));
+    : (INSTEAD[code] ?? toRetriableCode('transactionOffsets', code));

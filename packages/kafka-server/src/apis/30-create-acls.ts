@@ -3,7 +3,7 @@ import { aclOf } from '@relevo/kafka-protocol/acl-bindings';
 import { CreateAclsApi } from '@relevo/kafka-protocol/gen/apis';
 import { createAclsResponse } from '@relevo/kafka-protocol/gen/create-acls-response';
 import { aclRecord } from '@relevo/services/security/security-records';
-import { checkEnabled } from '../acl-mode.ts';
+import { checkAclsEnabled } from '../acl-mode.ts';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { securityChanges } from '../security-changes.ts';
@@ -14,7 +14,7 @@ export const createAcls = (deps: ApiDeps): KafkaApi =>
     part: 'acls',
     entriesOf: ({ creations }) => creations,
     recordsOf: (creation) => {
-      checkEnabled(deps.securityAdmin);
+      checkAclsEnabled(deps.securityAdmin);
       return [aclRecord(aclOf(creation), false)];
     },
     responseOf: (results) => createAclsResponse({ results }),

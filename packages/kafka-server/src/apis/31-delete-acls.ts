@@ -1,10 +1,10 @@
 /** DeleteAcls: removes the rules that match filters, and tells which those were. */
-import { bindingOf, checkFilter, matches } from '@relevo/kafka-protocol/acl-bindings';
+import { bindingOf, checkFilter, matchesAclFilter } from '@relevo/kafka-protocol/acl-bindings';
 import { DeleteAclsApi } from '@relevo/kafka-protocol/gen/apis';
 import { deleteAclsResponse } from '@relevo/kafka-protocol/gen/delete-acls-response';
 import { checkCount } from '@relevo/services/core/request-limits';
-import { removalOf } from '@relevo/services/security/security-records';
-import { checkEnabled } from '../acl-mode.ts';
+import { removalRecordOf } from '@relevo/services/security/security-records';
+import { checkAclsEnabled } from '../acl-mode.ts';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
 import { securityChanges } from '../security-changes.ts';
@@ -18,10 +18,10 @@ export const deleteAcls = (deps: ApiDeps): KafkaApi =>
     part: 'acls',
     entriesOf: ({ filters }) => filters,
     recordsOf: (filter, { acls }, { filters }) => {
-      checkEnabled(deps.securityAdmin);
+      checkAclsEnabled(deps.securityAdmin);
       checkFilter(filter);
       checkCount('filters', filters.length, Math.floor(COMPARISONS_MAX / acls.size));
-      return [...acls.values()].filter((acl) => matches(filter, acl)).map(removalOf);
+      return [...acls.values()].filter((acl) => matchesAclFilter(filter, acl)).map(removalRecordOf);
     },
     principalOf: ({ principalFilter }) => principalFilter,
     responseOf: (outcomes) =>

@@ -14,15 +14,26 @@ import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { Caller } from '@relevo/services/core/caller';
 import { checkCount } from '@relevo/services/core/request-limits';
 import type { ApiDeps } from '../api-deps.ts';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { brokerEntries, brokerNamed, clusterEntries, loggerEntry } from '../broker-settings.ts';
-import { RESOURCE, SOURCE, TYPE, groupEntry, topicEntry } from '../config-entries.ts';
+import {
+  brokerConfigEntries,
+  parseBrokerId,
+  clusterConfigEntries,
+  loggerConfigEntry,
+} from '../broker-settings.ts';
+import {
+  CONFIG_RESOURCE_TYPE,
+  CONFIG_SOURCE,
+  CONFIG_TYPE,
+  groupConfigEntry,
+  topicConfigEntry,
+} from '../config-entries.ts';
 import type { ConfigEntry } from '../config-entries.ts';
 import { resourceKey } from '../config-resources.ts';
 import { handleEntries } from '../entries.ts';
 import type { WireError } from '../error-numbers.ts';
-import { inParts } from '../in-parts.ts';
+import { processInSlices } from '../in-parts.ts';
 
 /** About how many settings a topic has. Each costs as much as a partition does elsewhere. */
 const TOPIC_SETTINGS = 50;
@@ -30,16 +41,18 @@ const TOPIC_SETTINGS = 50;
 const OTHERS_MAX = 5_000;
 
 export const describeConfigs = (deps: ApiDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...DescribeConfigsApi,
     handle: async (request, { caller }) => {
       const { resources } = request;
-      const others = resources.filter(({ resourceType }) => resourceType !== RESOURCE.topic);
+      const others = resources.filter(
+        ({ resourceType }) => resourceType !== CONFIG_RESOURCE_TYPE.topic,
+      );
       checkCount('resources', resources.length);
       checkCount('brokers and groups', others.length, OTHERS_MAX);
       const handle = (resource: DescribeConfigsResource): Promise<DescribeConfigsResult> =>
         describe(deps, caller, resource, request);
-      const results = await inParts(deps, resources, {
+      const results = await processInSlices(deps, resources, {
         key: DescribeConfigsApi.key,
         caller,
         sizeOf: () => TOPIC_SETTINGS,
@@ -78,25 +91,27 @@ async function entriesOf(
 ): Promise<readonly ConfigEntry[]> {
   const { resourceType, resourceName } = resource;
   switch (resourceType) {
-    case RESOURCE.topic:
+    case CONFIG_RESOURCE_TYPE.topic:
       return (await admin.topicSettings(caller, resourceName)).map((one) =>
-        topicEntry(one, settings),
+        topicConfigEntry(one, settings),
       );
-    case RESOURCE.broker: {
-      const broker = brokerNamed(resourceName);
+    case CONFIG_RESOURCE_TYPE.broker: {
+      const broker = parseBrokerId(resourceName);
       const all = await brokerSettings.describe(caller, broker);
-      return broker === undefined ? clusterEntries(all) : brokerEntries(all, settings.current);
+      return broker === undefined
+        ? clusterConfigEntries(all)
+        : brokerConfigEntries(all, settings.current);
     }
-    case RESOURCE.brokerLogger: {
-      const broker = brokerNamed(resourceName);
-      return (await brokerSettings.describe(caller, broker, ['log.level'])).map(loggerEntry);
+    case CONFIG_RESOURCE_TYPE.brokerLogger: {
+      const broker = parseBrokerId(resourceName);
+      return (await brokerSettings.describe(caller, broker, ['log.level'])).map(loggerConfigEntry);
     }
-    case RESOURCE.group:
+    case CONFIG_RESOURCE_TYPE.group:
       return [
         ...consumerSettings(config),
-        ...(await queues.describeSettings(caller, resourceName)).map(groupEntry),
+        ...(await queues.describeSettings(caller, resourceName)).map(groupConfigEntry),
       ];
-    case RESOURCE.clientMetrics:
+    case CONFIG_RESOURCE_TYPE.clientMetrics:
       // Relevo has no client metrics settings. The call below is made only for its authorization
       // check.
       await brokerSettings.describe(caller, undefined);
@@ -108,7 +123,7 @@ async function entriesOf(
 
 const consumerSettings = (config: NodeConfig): readonly ConfigEntry[] =>
   (['consumer.heartbeat.interval.ms', 'consumer.session.timeout.ms'] as const).map((name) =>
-    readOnlyEntry(name, String(config[`group.${name}`]), TYPE.int, `See group.${name}.`),
+    readOnlyEntry(name, String(config[`group.${name}`]), CONFIG_TYPE.int, `See group.${name}.`),
   );
 
 const readOnlyEntry = (
@@ -120,7 +135,7 @@ const readOnlyEntry = (
   name,
   value,
   readOnly: true,
-  configSource: SOURCE.broker,
+  configSource: CONFIG_SOURCE.broker,
   isSensitive: false,
   synonyms: [],
   configType,

@@ -2,15 +2,15 @@
 import { ApiError } from '@relevo/base/errors';
 import type { AlterConfigsResource } from '@relevo/kafka-protocol/gen/alter-configs-request';
 import { AlterConfigsApi } from '@relevo/kafka-protocol/gen/apis';
-import { replacedSettings } from '@relevo/services/core/setting-changes';
+import { resolveReplacement } from '@relevo/services/core/setting-changes';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
-import { alterApi } from '../config-resources.ts';
+import { defineAlterConfigsApi } from '../config-resources.ts';
 
 export const alterConfigs = (deps: ApiDeps): KafkaApi =>
-  alterApi(deps, AlterConfigsApi, (resource: AlterConfigsResource) => {
+  defineAlterConfigsApi(deps, AlterConfigsApi, (resource: AlterConfigsResource) => {
     const wanted = settingsOf(resource);
-    return (present) => replacedSettings(present, wanted);
+    return (present) => resolveReplacement(present, wanted);
   });
 
 const settingsOf = ({ configs }: AlterConfigsResource): ReadonlyMap<string, string> =>

@@ -10,12 +10,12 @@ import {
 import type { DescribeLogDirsTopic } from '@relevo/kafka-protocol/gen/describe-log-dirs-response';
 import type { LogDir } from '@relevo/services/core/log-dirs';
 import type { ApiDeps } from '../api-deps.ts';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { errorNumber } from '../error-numbers.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
 
 export const describeLogDirs = (deps: ApiDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...DescribeLogDirsApi,
     handle: ({ topics }, { caller }) => {
       const found = deps.logs.describe(caller, topics?.map(({ topic }) => topic) ?? []);
@@ -33,7 +33,7 @@ export const describeLogDirs = (deps: ApiDeps): KafkaApi =>
       describeLogDirsResponse({
         errorCode,
         results:
-          errorCode === errorNumber('CLUSTER_AUTHORIZATION_FAILED')
+          errorCode === kafkaErrorCode('CLUSTER_AUTHORIZATION_FAILED')
             ? []
             : [describeLogDirsResult({ errorCode })],
       }),

@@ -4,12 +4,12 @@ import { ApiError } from '@relevo/base/errors';
 import { SaslAuthenticateApi } from '@relevo/kafka-protocol/gen/apis';
 import { saslAuthenticateResponse } from '@relevo/kafka-protocol/gen/sasl-authenticate-response';
 import type { ApiDeps } from '../api-deps.ts';
-import { apiWithCallback } from '../api.ts';
+import { defineApiWithCallback } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { wireErrorOf } from '../error-numbers.ts';
 
 export const saslAuthenticate = ({ logger, workarounds }: ApiDeps): KafkaApi =>
-  apiWithCallback({
+  defineApiWithCallback({
     ...SaslAuthenticateApi,
     serve: ({ authBytes }, call, respond) => {
       const { client } = call;

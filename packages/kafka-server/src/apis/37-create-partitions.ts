@@ -6,10 +6,10 @@ import {
 } from '@relevo/kafka-protocol/gen/create-partitions-response';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
-import { entriesApi } from '../entries.ts';
+import { definePerEntryApi } from '../entries.ts';
 
 export const createPartitions = (deps: ApiDeps): KafkaApi =>
-  entriesApi(deps, {
+  definePerEntryApi(deps, {
     ...CreatePartitionsApi,
     entriesOf: ({ topics }) => topics,
     keyOf: ({ name }) => name,

@@ -13,7 +13,7 @@ import { createDelegationTokenResponse } from '@relevo/kafka-protocol/gen/create
 import { describeDelegationTokenResponse } from '@relevo/kafka-protocol/gen/describe-delegation-token-response';
 import { expireDelegationTokenResponse } from '@relevo/kafka-protocol/gen/expire-delegation-token-response';
 import { renewDelegationTokenResponse } from '@relevo/kafka-protocol/gen/renew-delegation-token-response';
-import { apiWithCallback } from '../api.ts';
+import { defineApiWithCallback } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 
 /** Kafka's errors, which nothing else in Relevo uses. The second is for clients without a login. */
@@ -31,7 +31,7 @@ const refusing = <Request, Response>(
   messages: ApiMessages<Request, Response>,
   responseOf: (fields: { readonly errorCode: number }) => Response,
 ): KafkaApi =>
-  apiWithCallback({
+  defineApiWithCallback({
     ...messages,
     serve: (_, { caller }, respond) => {
       const errorCode =

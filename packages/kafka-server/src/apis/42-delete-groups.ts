@@ -7,10 +7,10 @@ import {
   deleteGroupsResponse,
 } from '@relevo/kafka-protocol/gen/delete-groups-response';
 import { distinct } from '@relevo/services/core/request-limits';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { wireErrorOf } from '../error-numbers.ts';
-import { withCoordinatorCodes } from '../group-api.ts';
+import { withCoordinatorErrorCodes } from '../group-api.ts';
 
 export interface DeleteGroupsDeps {
   readonly logger: Logger;
@@ -18,12 +18,12 @@ export interface DeleteGroupsDeps {
 }
 
 export const deleteGroups = (deps: DeleteGroupsDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...DeleteGroupsApi,
     handle: async ({ groupsNames }, { caller }) => {
       const results = distinct('groups', groupsNames).map(async (groupId) => {
         try {
-          await withCoordinatorCodes(deps.groupAdmin.deleteHere(caller, groupId));
+          await withCoordinatorErrorCodes(deps.groupAdmin.deleteHere(caller, groupId));
           return deletableGroupResult({ groupId });
         } catch (thrown) {
           const { errorCode } = wireErrorOf(thrown, deps.logger);

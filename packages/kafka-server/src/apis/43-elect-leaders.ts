@@ -15,16 +15,16 @@ import type { ElectionOutcome } from '@relevo/services/core/admin';
 import type { Caller } from '@relevo/services/core/caller';
 import { checkCount } from '@relevo/services/core/request-limits';
 import type { ApiDeps } from '../api-deps.ts';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { handleEntries } from '../entries.ts';
-import { errorNumber } from '../error-numbers.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
 import type { WireError } from '../error-numbers.ts';
 
 const PREFERRED = 0;
 
 export const electLeaders = (deps: ApiDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...ElectLeadersApi,
     handle: async ({ electionType, topicPartitions, timeoutMs }, { caller }) => {
       if (electionType !== PREFERRED) throw unclean();
@@ -40,7 +40,7 @@ export const electLeaders = (deps: ApiDeps): KafkaApi =>
       });
       const denial = replicaElectionResults
         .flatMap((topic) => topic.partitionResult)
-        .find(({ errorCode }) => errorCode === errorNumber('CLUSTER_AUTHORIZATION_FAILED'));
+        .find(({ errorCode }) => errorCode === kafkaErrorCode('CLUSTER_AUTHORIZATION_FAILED'));
       return electLeadersResponse({ errorCode: denial?.errorCode ?? 0, replicaElectionResults });
     },
     refuse: (error, { topicPartitions }) =>
@@ -75,7 +75,7 @@ async function elect(
     partitionResult: partitions.map((partitionId) => {
       const outcome = outcomes.get(partitionId);
       if (outcome !== undefined) return resultOf(outcome);
-      const errorCode = errorNumber('ELECTION_NOT_NEEDED');
+      const errorCode = kafkaErrorCode('ELECTION_NOT_NEEDED');
       const errorMessage = `the preferred replica already leads ${topic}-${partitionId}`;
       return partitionResult({ partitionId, errorCode, errorMessage });
     }),
@@ -97,7 +97,7 @@ function byTopic(results: readonly ElectionOutcome[]): readonly ReplicaElectionR
 const resultOf = ({ partition, error, message }: ElectionOutcome): PartitionResult =>
   partitionResult({
     partitionId: partition,
-    errorCode: errorNumber(error),
+    errorCode: kafkaErrorCode(error),
     errorMessage: message === '' ? null : message,
   });
 

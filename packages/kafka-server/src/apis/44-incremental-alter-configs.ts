@@ -5,19 +5,19 @@
 import { ApiError } from '@relevo/base/errors';
 import { IncrementalAlterConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import type { AlterConfigsResource } from '@relevo/kafka-protocol/gen/incremental-alter-configs-request';
-import { changedSettings } from '@relevo/services/core/setting-changes';
+import { resolveIncrementalChanges } from '@relevo/services/core/setting-changes';
 import type { SettingChange } from '@relevo/services/core/setting-changes';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
-import { alterApi } from '../config-resources.ts';
+import { defineAlterConfigsApi } from '../config-resources.ts';
 
 /** The operations on a setting, indexed by Kafka's `configOperation` number. */
 const OPERATIONS = ['set', 'unset', 'append', 'subtract'] as const;
 
 export const incrementalAlterConfigs = (deps: ApiDeps): KafkaApi =>
-  alterApi(deps, IncrementalAlterConfigsApi, (resource: AlterConfigsResource) => {
+  defineAlterConfigsApi(deps, IncrementalAlterConfigsApi, (resource: AlterConfigsResource) => {
     const changes = changesOf(resource);
-    return (present) => changedSettings(present, changes);
+    return (present) => resolveIncrementalChanges(present, changes);
   });
 
 const changesOf = ({ configs }: AlterConfigsResource): readonly SettingChange[] =>

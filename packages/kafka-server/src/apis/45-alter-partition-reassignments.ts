@@ -6,12 +6,12 @@ import type { ReassignablePartitionResponse } from '@relevo/kafka-protocol/gen/a
 import { AlterPartitionReassignmentsApi } from '@relevo/kafka-protocol/gen/apis';
 import type { MoveOutcome } from '@relevo/services/core/moves';
 import type { ApiDeps } from '../api-deps.ts';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi, KafkaClient } from '../api.ts';
-import { errorNumber } from '../error-numbers.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
 
 export const alterPartitionReassignments = (deps: ApiDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...AlterPartitionReassignmentsApi,
     handle: async ({ topics, allowReplicationFactorChange }, { caller, client }) => {
       const targets = topics.flatMap(({ name: topic, partitions }) =>
@@ -77,6 +77,6 @@ const resultOf = (
   { error, message }: Outcome,
 ): ReassignablePartitionResponse => ({
   partitionIndex,
-  errorCode: errorNumber(error),
+  errorCode: kafkaErrorCode(error),
   errorMessage: message === '' ? null : message,
 });

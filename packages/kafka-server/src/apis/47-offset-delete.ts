@@ -8,7 +8,7 @@ import {
   offsetDeleteResponseTopic,
 } from '@relevo/kafka-protocol/gen/offset-delete-response';
 import type { OffsetDeleteResponse } from '@relevo/kafka-protocol/gen/offset-delete-response';
-import { errorNumber } from '../error-numbers.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
 import type { GroupApi } from '../group-api.ts';
 
 export const OFFSET_DELETE: GroupApi<'deleteOffsets', OffsetDeleteRequest, OffsetDeleteResponse> = {
@@ -25,7 +25,7 @@ export const OFFSET_DELETE: GroupApi<'deleteOffsets', OffsetDeleteRequest, Offse
     const codes = new Map(
       refusals.map(({ topic, partition, code }) => [
         partitionName(topic, partition),
-        errorNumber(code),
+        kafkaErrorCode(code),
       ]),
     );
     return offsetDeleteResponse({

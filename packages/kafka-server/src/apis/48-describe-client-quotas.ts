@@ -8,21 +8,21 @@ import type {
   EntryData,
 } from '@relevo/kafka-protocol/gen/describe-client-quotas-response';
 import type { ApiDeps } from '../api-deps.ts';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { ENTITY_FIELDS, partsOf } from '../quota-entities.ts';
+import { ENTITY_FIELDS, quotaEntityParts } from '../quota-entities.ts';
 
 const MATCH = { name: 0, default: 1, any: 2 };
 
 export const describeClientQuotas = (deps: ApiDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...DescribeClientQuotasApi,
     handle: async ({ components, strict }, { caller }) => {
       const quotas = await deps.securityAdmin.describe(caller, 'quotas');
       checkFilter(components);
       const entries = new Map<string, EntryData>();
       for (const quota of quotas.values()) {
-        const entity = partsOf(quota);
+        const entity = quotaEntityParts(quota);
         if (strict && entity.length !== components.length) continue;
         if (!components.every((component) => entity.some((part) => matches(component, part))))
           continue;

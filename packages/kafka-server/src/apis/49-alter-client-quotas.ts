@@ -5,7 +5,7 @@ import { AlterClientQuotasApi } from '@relevo/kafka-protocol/gen/apis';
 import { quotaRecord } from '@relevo/services/security/security-records';
 import type { ApiDeps } from '../api-deps.ts';
 import type { KafkaApi } from '../api.ts';
-import { answeredParts, entityOf } from '../quota-entities.ts';
+import { echoedEntityParts, parseQuotaEntity } from '../quota-entities.ts';
 import { securityChanges } from '../security-changes.ts';
 
 const WHOLE = /^(producer_byte|consumer_byte|connection_creation)_rate$/;
@@ -22,7 +22,7 @@ export const alterClientQuotas = (deps: ApiDeps): KafkaApi =>
         if (!remove && WHOLE.test(key) && !(Number.isInteger(value) && value <= 2 ** 63))
           throw new ApiError('INVALID_REQUEST', `${key} must be a whole number up to 2^63`);
       }
-      const whom = entityOf(entity);
+      const whom = parseQuotaEntity(entity);
       const records = ops.map(({ key, value, remove }) =>
         quotaRecord(whom, key, remove ? undefined : String(value)),
       );
@@ -32,7 +32,7 @@ export const alterClientQuotas = (deps: ApiDeps): KafkaApi =>
       alterClientQuotasResponse({
         entries: outcomes.map((outcome) => ({
           ...outcome,
-          entity: answeredParts(outcome.entry.entity),
+          entity: echoedEntityParts(outcome.entry.entity),
         })),
       }),
   });

@@ -17,9 +17,9 @@ import type {
 } from '@relevo/kafka-protocol/gen/describe-quorum-response';
 import type { ClusterDescription } from '@relevo/services/core/admin';
 import type { ApiDeps } from '../api-deps.ts';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { errorNumber } from '../error-numbers.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
 
 /** Kafka's topic name for the metadata log. Its only partition is 0. */
 const METADATA_TOPIC = '__cluster_metadata';
@@ -27,7 +27,7 @@ const METADATA_TOPIC = '__cluster_metadata';
 const LISTENER = 'GRPC';
 
 export const describeQuorum = (deps: ApiDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...DescribeQuorumApi,
     handle: async ({ topics }, { caller }) => {
       const cluster = await deps.admin.describeCluster(caller);
@@ -83,6 +83,6 @@ function stateOf(cluster: ClusterDescription, nowMs: number): PartitionData {
 }
 
 const notTheQuorum = (topic: string): Partial<PartitionData> => ({
-  errorCode: errorNumber('UNKNOWN_TOPIC_OR_PARTITION'),
+  errorCode: kafkaErrorCode('UNKNOWN_TOPIC_OR_PARTITION'),
   errorMessage: `only ${METADATA_TOPIC}-0 has a quorum, not "${topic}"`,
 });

@@ -5,10 +5,10 @@ import {
   describeClusterResponse,
 } from '@relevo/kafka-protocol/gen/describe-cluster-response';
 import type { ApiDeps } from '../api-deps.ts';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { NOT_ASKED, authorizedOperations } from '../authorized-operations.ts';
-import { controllerAmong } from './03-metadata.ts';
+import { OPERATIONS_NOT_REQUESTED, authorizedOperations } from '../authorized-operations.ts';
+import { pickReportedController } from './03-metadata.ts';
 
 const BROKERS = 1;
 const CONTROLLERS = 2;
@@ -17,7 +17,7 @@ const MISMATCHED_ENDPOINT_TYPE = 114;
 const UNSUPPORTED_ENDPOINT_TYPE = 115;
 
 export const describeCluster = (deps: ApiDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...DescribeClusterApi,
     handle: (request, { caller, client }) => {
       const { endpointType } = request;
@@ -32,13 +32,13 @@ export const describeCluster = (deps: ApiDeps): KafkaApi =>
       const shown = request.includeFencedBrokers ? deps.endpoints.registered(client) : brokers;
       return describeClusterResponse({
         clusterId: deps.topics.stamp.clusterId,
-        controllerId: controllerAmong(brokers, deps),
+        controllerId: pickReportedController(brokers, deps),
         brokers: shown.map(({ nodeId, ...at }) =>
           describeClusterBroker({ brokerId: nodeId, ...at }),
         ),
         clusterAuthorizedOperations: request.includeClusterAuthorizedOperations
           ? authorizedOperations(deps.topics, caller, 'cluster')
-          : NOT_ASKED,
+          : OPERATIONS_NOT_REQUESTED,
       });
     },
     refuse: (error, { endpointType }) => describeClusterResponse({ ...error, endpointType }),

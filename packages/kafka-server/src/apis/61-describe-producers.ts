@@ -15,18 +15,18 @@ import type {
 import type { Caller } from '@relevo/services/core/caller';
 import { checkCount } from '@relevo/services/core/request-limits';
 import type { ApiDeps } from '../api-deps.ts';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { errorNumber } from '../error-numbers.ts';
-import { inParts } from '../in-parts.ts';
-import { joined } from '../joined.ts';
-import { codeForName } from '../topic-names.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
+import { processInSlices } from '../in-parts.ts';
+import { mergeByKey } from '../joined.ts';
+import { errorCodeForTopicName } from '../topic-names.ts';
 
 export const describeProducers = (deps: ApiDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...DescribeProducersApi,
     handle: async (request, { caller }) => {
-      const topics = await inParts(deps, topicsOnce(request.topics), {
+      const topics = await processInSlices(deps, topicsOnce(request.topics), {
         key: DescribeProducersApi.key,
         caller,
         sizeOf: ({ partitionIndexes }) => 1 + partitionIndexes.length,
@@ -49,7 +49,7 @@ export const describeProducers = (deps: ApiDeps): KafkaApi =>
 
 /** Deduplicates the requested partitions. Otherwise each repeat could add thousands of producers to the response. */
 const topicsOnce = (topics: readonly TopicRequest[]): readonly TopicRequest[] =>
-  joined(
+  mergeByKey(
     topics,
     ({ name }) => name,
     ({ partitionIndexes }) => partitionIndexes,
@@ -74,8 +74,8 @@ function describe(
 ): PartitionResponse {
   const found = offsets.producers(caller, { ...topics.named(topic), partition: partitionIndex });
   if ('kind' in found) {
-    const errorCode = errorNumber(
-      isTopicName(topic) ? codeForName(found.code) : 'INVALID_TOPIC_EXCEPTION',
+    const errorCode = kafkaErrorCode(
+      isTopicName(topic) ? errorCodeForTopicName(found.code) : 'INVALID_TOPIC_EXCEPTION',
     );
     return partitionResponse({ partitionIndex, errorCode, errorMessage: found.message });
   }

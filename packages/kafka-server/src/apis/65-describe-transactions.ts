@@ -7,7 +7,7 @@ import {
 } from '@relevo/kafka-protocol/gen/describe-transactions-response';
 import type { TransactionState } from '@relevo/kafka-protocol/gen/describe-transactions-response';
 import { distinct } from '@relevo/services/core/request-limits';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { handleEntries } from '../entries.ts';
 import type { WireError } from '../error-numbers.ts';
@@ -15,7 +15,7 @@ import { coordinatorError } from '../transaction-api.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
 
 export const describeTransactions = (deps: TransactionApiDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...DescribeTransactionsApi,
     handle: async ({ transactionalIds }, { caller }) =>
       describeTransactionsResponse({

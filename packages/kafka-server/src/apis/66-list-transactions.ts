@@ -3,13 +3,13 @@ import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import { isTransactionState } from '@relevo/coordination/transactions/transaction';
 import { ListTransactionsApi } from '@relevo/kafka-protocol/gen/apis';
 import { listTransactionsResponse } from '@relevo/kafka-protocol/gen/list-transactions-response';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { errorNumber } from '../error-numbers.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
 import type { TransactionApiDeps } from '../transaction-api.ts';
 
 export const listTransactions = (deps: TransactionApiDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...ListTransactionsApi,
     handle: async (request, { caller }) => {
       const { stateFilters: states, producerIdFilters: producerIds, durationFilter } = request;
@@ -30,7 +30,7 @@ export const listTransactions = (deps: TransactionApiDeps): KafkaApi =>
       listTransactionsResponse({
         // Tools retry only after COORDINATOR_LOAD_IN_PROGRESS, so it replaces all retriable errors.
         errorCode: ERRORS[errorCodeOf(errorCode)].retriable
-          ? errorNumber('COORDINATOR_LOAD_IN_PROGRESS')
+          ? kafkaErrorCode('COORDINATOR_LOAD_IN_PROGRESS')
           : errorCode,
       }),
   });

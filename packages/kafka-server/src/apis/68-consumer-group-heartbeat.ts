@@ -12,7 +12,7 @@ import {
 } from '@relevo/kafka-protocol/gen/consumer-group-heartbeat-response';
 import type { ConsumerGroupHeartbeatResponse } from '@relevo/kafka-protocol/gen/consumer-group-heartbeat-response';
 import { checkCount } from '@relevo/services/core/request-limits';
-import { possibleTopics } from '../topic-names.ts';
+import { validTopicNames } from '../topic-names.ts';
 import type { GroupApi } from '../group-api.ts';
 
 export const CONSUMER_GROUP_HEARTBEAT: GroupApi<
@@ -42,7 +42,7 @@ export const CONSUMER_GROUP_HEARTBEAT: GroupApi<
       subscription:
         names === null && regex === null
           ? undefined
-          : { topics: possibleTopics(names), topicPattern: regex ?? undefined },
+          : { topics: validTopicNames(names), topicPattern: regex ?? undefined },
       assignor: request.serverAssignor ?? undefined,
       owned: owned ?? undefined,
       caller,

@@ -19,11 +19,14 @@ import type {
   Member,
 } from '@relevo/kafka-protocol/gen/consumer-group-describe-response';
 import { distinct } from '@relevo/services/core/request-limits';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { NOT_ASKED, authorizedOperations as operationsOf } from '../authorized-operations.ts';
+import {
+  OPERATIONS_NOT_REQUESTED,
+  authorizedOperations as operationsOf,
+} from '../authorized-operations.ts';
 import { wireErrorOf } from '../error-numbers.ts';
-import { groupsFor, hostText, withCoordinatorCodes } from '../group-api.ts';
+import { groupServiceFor, formatClientHost, withCoordinatorErrorCodes } from '../group-api.ts';
 import type { GroupApiDeps } from '../group-api.ts';
 
 /** Values of `memberType`: the member uses the classic or the consumer (KIP-848) protocol. */
@@ -31,17 +34,19 @@ const CLASSIC = 0;
 const CONSUMER = 1;
 
 export const consumerGroupDescribe = (deps: GroupApiDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...ConsumerGroupDescribeApi,
     handle: async ({ groupIds, includeAuthorizedOperations }, call) => {
       const { caller } = call;
       const groups = distinct('groups', groupIds).map(async (groupId) => {
         const authorizedOperations = includeAuthorizedOperations
           ? operationsOf(deps.topics, caller, 'group', groupId)
-          : NOT_ASKED;
+          : OPERATIONS_NOT_REQUESTED;
         try {
-          const asked = groupsFor(deps, call).callHere(caller, 'describeGroup', { group: groupId });
-          const found = await withCoordinatorCodes(asked);
+          const asked = groupServiceFor(deps, call).callHere(caller, 'describeGroup', {
+            group: groupId,
+          });
+          const found = await withCoordinatorErrorCodes(asked);
           return describedGroup({ ...described(found), authorizedOperations });
         } catch (thrown) {
           return describedGroup({ groupId, ...wireErrorOf(thrown, deps.logger) });
@@ -83,7 +88,7 @@ const memberOf = ({
     rackId: rest.rack ?? null,
     memberEpoch: rest.memberEpoch,
     clientId: caller.clientId,
-    clientHost: hostText(caller),
+    clientHost: formatClientHost(caller),
     subscribedTopicNames: topics,
     subscribedTopicRegex: topicPattern,
     assignment: assignmentOf(rest.owned),

@@ -5,25 +5,25 @@ import {
   listConfigResourcesResponse,
 } from '@relevo/kafka-protocol/gen/list-config-resources-response';
 import type { ApiDeps } from '../api-deps.ts';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { RESOURCE } from '../config-entries.ts';
+import { CONFIG_RESOURCE_TYPE } from '../config-entries.ts';
 
 /** The first version with resource types. Version 0 lists only client metrics; Relevo has none. */
 const TYPES_FROM = 1;
 
 export const listConfigResources = (deps: ApiDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...ListConfigResourcesApi,
     handle: ({ resourceTypes }, { caller, client, version }) => {
       const { topics, groups } = deps.admin.listConfigured(caller);
       if (version < TYPES_FROM) return listConfigResourcesResponse();
       const brokers = deps.endpoints.all(client).map(({ nodeId }) => String(nodeId));
       const named = [
-        { resourceType: RESOURCE.topic, names: topics },
-        { resourceType: RESOURCE.broker, names: brokers },
-        { resourceType: RESOURCE.brokerLogger, names: brokers },
-        { resourceType: RESOURCE.group, names: groups },
+        { resourceType: CONFIG_RESOURCE_TYPE.topic, names: topics },
+        { resourceType: CONFIG_RESOURCE_TYPE.broker, names: brokers },
+        { resourceType: CONFIG_RESOURCE_TYPE.brokerLogger, names: brokers },
+        { resourceType: CONFIG_RESOURCE_TYPE.group, names: groups },
       ];
       return listConfigResourcesResponse({
         configResources: named

@@ -11,17 +11,17 @@ import type { Cursor } from '@relevo/kafka-protocol/gen/describe-topic-partition
 import { distinct } from '@relevo/services/core/request-limits';
 import type { MissingTopic, Topic } from '@relevo/services/core/topics';
 import type { ApiDeps } from '../api-deps.ts';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { authorizedOperations } from '../authorized-operations.ts';
-import { errorNumber } from '../error-numbers.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
 import { partitionViews } from '../partition-view.ts';
 
 /** Limit for the partitions in one response. */
 const PARTITIONS_MAX = 2000;
 
 export const describeTopicPartitions = (deps: ApiDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...DescribeTopicPartitionsApi,
     handle: async (request, { caller, client }) => {
       const asked = distinct(
@@ -41,7 +41,7 @@ export const describeTopicPartitions = (deps: ApiDeps): KafkaApi =>
         const { name } = topic;
         const topicAuthorizedOperations = authorizedOperations(deps.topics, caller, 'topic', name);
         if ('error' in topic) {
-          const errorCode = errorNumber(topic.error);
+          const errorCode = kafkaErrorCode(topic.error);
           return describeTopicPartitionsResponseTopic({
             errorCode,
             name,

@@ -3,7 +3,7 @@ import { ShareGroupHeartbeatApi } from '@relevo/kafka-protocol/gen/apis';
 import type { ShareGroupHeartbeatRequest } from '@relevo/kafka-protocol/gen/share-group-heartbeat-request';
 import { shareGroupHeartbeatResponse } from '@relevo/kafka-protocol/gen/share-group-heartbeat-response';
 import type { ShareGroupHeartbeatResponse } from '@relevo/kafka-protocol/gen/share-group-heartbeat-response';
-import { possibleTopics } from '../topic-names.ts';
+import { validTopicNames } from '../topic-names.ts';
 import type { GroupApi } from '../group-api.ts';
 
 export const SHARE_GROUP_HEARTBEAT: GroupApi<
@@ -23,7 +23,7 @@ export const SHARE_GROUP_HEARTBEAT: GroupApi<
     topics:
       memberEpoch === 0 && subscribedTopicNames?.length === 0
         ? undefined
-        : possibleTopics(subscribedTopicNames),
+        : validTopicNames(subscribedTopicNames),
     caller,
   }),
   answer: ({ memberId, memberEpoch, heartbeatIntervalMs, assignment }) =>

@@ -8,12 +8,12 @@ import {
 import type { Member } from '@relevo/kafka-protocol/gen/share-group-describe-response';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import { distinct } from '@relevo/services/core/request-limits';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { NOT_ASKED, authorizedOperations } from '../authorized-operations.ts';
+import { OPERATIONS_NOT_REQUESTED, authorizedOperations } from '../authorized-operations.ts';
 import { handleEntries } from '../entries.ts';
 import type { EntriesDeps } from '../entries.ts';
-import { hostText, withCoordinatorCodes } from '../group-api.ts';
+import { formatClientHost, withCoordinatorErrorCodes } from '../group-api.ts';
 import type { GroupApiDeps } from '../group-api.ts';
 
 /** The assignor name that is reported. Every member is assigned all partitions of its topics. */
@@ -24,12 +24,12 @@ export interface QueueApiDeps extends EntriesDeps {
 }
 
 export const shareGroupDescribe = (deps: QueueApiDeps & Pick<GroupApiDeps, 'topics'>): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...ShareGroupDescribeApi,
     handle: async ({ groupIds, includeAuthorizedOperations }, { caller }) => {
       const groups = await handleEntries(deps, distinct('groups', groupIds), {
         handle: async (group) => {
-          const { state, epoch, members } = await withCoordinatorCodes(
+          const { state, epoch, members } = await withCoordinatorErrorCodes(
             deps.queues.members(caller, group),
           );
           return describedGroup({
@@ -41,7 +41,7 @@ export const shareGroupDescribe = (deps: QueueApiDeps & Pick<GroupApiDeps, 'topi
             members: members.map(memberOf),
             authorizedOperations: includeAuthorizedOperations
               ? authorizedOperations(deps.topics, caller, 'group', group)
-              : NOT_ASKED,
+              : OPERATIONS_NOT_REQUESTED,
           });
         },
         refuse: (error, groupId) => describedGroup({ groupId, ...error }),
@@ -59,7 +59,7 @@ const memberOf = (member: ShareMemberDescription): Member => ({
   rackId: member.rack ?? null,
   memberEpoch: member.memberEpoch,
   clientId: member.caller.clientId,
-  clientHost: hostText(member.caller),
+  clientHost: formatClientHost(member.caller),
   subscribedTopicNames: member.topics,
   assignment: {
     topicPartitions: member.assignment.map((one) => ({ ...one, topicName: one.topic })),

@@ -11,9 +11,9 @@ import type {
   PartitionData,
   ShareFetchResponse,
 } from '@relevo/kafka-protocol/gen/share-fetch-response';
-import { OPEN_EPOCH, partitionKey } from '@relevo/queues/services/share-sessions';
+import { INITIAL_SHARE_SESSION_EPOCH, partitionKey } from '@relevo/queues/services/share-sessions';
 import type { ShareOutcome } from '@relevo/queues/services/share-sessions';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi, KafkaCall } from '../api.ts';
 import { shareRequestOf } from '../shares/acknowledgements.ts';
 import { byTopic, fetchError, acknowledgementError } from '../shares/share-responses.ts';
@@ -30,11 +30,11 @@ export interface ShareFetchDeps extends ShareApiDeps {
 }
 
 export const shareFetch = (deps: ShareFetchDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...ShareFetchApi,
     handle: (request, call) =>
       serve(deps, request, call).catch(async (error: unknown) => {
-        if (request.shareSessionEpoch === OPEN_EPOCH) await pause(deps, request);
+        if (request.shareSessionEpoch === INITIAL_SHARE_SESSION_EPOCH) await pause(deps, request);
         throw error;
       }),
     refuse: (error) => shareFetchResponse(error),

@@ -7,21 +7,23 @@ import {
   describeShareGroupOffsetsResponseTopic as topicResult,
 } from '@relevo/kafka-protocol/gen/describe-share-group-offsets-response';
 import type { TopicOutcome } from '@relevo/queues/services/queue-admin';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { handleEntries } from '../entries.ts';
-import { withCoordinatorCodes } from '../group-api.ts';
+import { withCoordinatorErrorCodes } from '../group-api.ts';
 import { partitionError } from '../shares/share-responses.ts';
 import type { QueueApiDeps } from './77-share-group-describe.ts';
 
 export const describeShareGroupOffsets = (deps: QueueApiDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...DescribeShareGroupOffsetsApi,
     handle: async (request, { caller }) => {
       const groups = await handleEntries(deps, request.groups, {
         handle: async ({ groupId, topics: asked }) => {
           const named = asked?.map(({ topicName: topic, partitions }) => ({ topic, partitions }));
-          const found = await withCoordinatorCodes(deps.queues.offsets(caller, groupId, named));
+          const found = await withCoordinatorErrorCodes(
+            deps.queues.offsets(caller, groupId, named),
+          );
           const topics = found.map((topic) =>
             topicResult({
               ...topicFields(topic),

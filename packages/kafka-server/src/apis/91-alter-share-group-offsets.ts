@@ -5,15 +5,15 @@ import {
   alterShareGroupOffsetsResponseTopic as topicResult,
 } from '@relevo/kafka-protocol/gen/alter-share-group-offsets-response';
 import { AlterShareGroupOffsetsApi } from '@relevo/kafka-protocol/gen/apis';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { withCoordinatorCodes } from '../group-api.ts';
+import { withCoordinatorErrorCodes } from '../group-api.ts';
 import { partitionError } from '../shares/share-responses.ts';
 import type { QueueApiDeps } from './77-share-group-describe.ts';
 import { topicFields } from './90-describe-share-group-offsets.ts';
 
 export const alterShareGroupOffsets = (deps: QueueApiDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...AlterShareGroupOffsetsApi,
     handle: async ({ groupId, topics }, { caller }) => {
       const starts = topics.map(({ topicName: topic, partitions }) => ({
@@ -23,7 +23,9 @@ export const alterShareGroupOffsets = (deps: QueueApiDeps): KafkaApi =>
           startOffset,
         })),
       }));
-      const outcomes = await withCoordinatorCodes(deps.queues.setStarts(caller, groupId, starts));
+      const outcomes = await withCoordinatorErrorCodes(
+        deps.queues.setStarts(caller, groupId, starts),
+      );
       const responses = outcomes.map((topic) =>
         topicResult({
           ...topicFields(topic),

@@ -7,19 +7,19 @@ import {
   deleteShareGroupOffsetsResponse,
   deleteShareGroupOffsetsResponseTopic as topicResult,
 } from '@relevo/kafka-protocol/gen/delete-share-group-offsets-response';
-import { api } from '../api.ts';
+import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
-import { withCoordinatorCodes } from '../group-api.ts';
+import { withCoordinatorErrorCodes } from '../group-api.ts';
 import { partitionError } from '../shares/share-responses.ts';
 import type { QueueApiDeps } from './77-share-group-describe.ts';
 import { topicFields } from './90-describe-share-group-offsets.ts';
 
 export const deleteShareGroupOffsets = (deps: QueueApiDeps): KafkaApi =>
-  api(deps, {
+  defineApi(deps, {
     ...DeleteShareGroupOffsetsApi,
     handle: async ({ groupId, topics }, { caller }) => {
       const names = topics.map(({ topicName }) => topicName);
-      const outcomes = await withCoordinatorCodes(
+      const outcomes = await withCoordinatorErrorCodes(
         deps.queues.deleteOffsets(caller, groupId, names),
       );
       const responses = outcomes.map((topic) =>

@@ -1,20 +1,20 @@
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
-import type { Routing } from '@relevo/services/core/routing';
+import type { RequestRouter } from '@relevo/services/core/routing';
 import type { KafkaApi, KafkaCall } from '../api.ts';
 import { wireErrorOf } from '../error-numbers.ts';
-import type { Ask } from './ask.ts';
+import type { RequestSender } from './ask.ts';
 
-export interface AskAllDeps {
+export interface SendToBrokersDeps {
   readonly logger: Logger;
-  readonly routing: Routing;
+  readonly routing: RequestRouter;
 }
 
-export interface AskAllOptions {
+export interface SendToBrokersOptions {
   readonly api: KafkaApi;
-  readonly ask: Ask;
-  readonly deps: AskAllDeps;
+  readonly ask: RequestSender;
+  readonly deps: SendToBrokersDeps;
   /** The error to report for a broker's part of the request if that broker does not answer. */
   readonly unreached: ConstructorParameters<typeof ApiError>;
 }
@@ -23,8 +23,8 @@ export interface AskAllOptions {
  * Sends each broker its request in parallel, and calls `done` with all responses, in the order of
  * `requests`. If there are no requests, `done` gets an empty list.
  */
-export function askAll<Request, Response>(
-  { api, ask, deps, unreached }: AskAllOptions,
+export function sendToBrokers<Request, Response>(
+  { api, ask, deps, unreached }: SendToBrokersOptions,
   requests: ReadonlyMap<BrokerId, Request>,
   call: KafkaCall,
   done: (responses: readonly Response[]) => void,

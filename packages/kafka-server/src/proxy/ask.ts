@@ -1,37 +1,37 @@
 import type { BrokerId } from '@relevo/base/ids';
-import type { Routing } from '@relevo/services/core/routing';
+import type { RequestRouter } from '@relevo/services/core/routing';
 import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
-import type { Answer, Forwarding } from './forwarding.ts';
+import type { ForwardedOutcome, RequestForwarder } from './forwarding.ts';
 
-export interface AskDeps {
-  readonly routing: Routing;
-  readonly forwarding: Pick<Forwarding, 'ask'>;
+export interface RequestSenderDeps {
+  readonly routing: RequestRouter;
+  readonly forwarding: Pick<RequestForwarder, 'ask'>;
 }
 
 /**
  * Sends a Kafka request to this or another broker. `done` gets the answer, possibly synchronously.
  * The returned function cancels the request; then `done` is not called.
  */
-export type Ask = <Request, Response>(
+export type RequestSender = <Request, Response>(
   broker: BrokerId,
   api: KafkaApi,
   request: Request,
   call: KafkaCall,
-  done: (answer: Answer<Response>) => void,
+  done: (answer: ForwardedOutcome<Response>) => void,
 ) => () => void;
 
 const nothing = (): void => undefined;
 
-export function askWith({ routing, forwarding }: AskDeps): Ask {
+export function createRequestSender({ routing, forwarding }: RequestSenderDeps): RequestSender {
   return <Request, Response>(
     broker: BrokerId,
     api: KafkaApi,
     request: Request,
     call: KafkaCall,
-    done: (answer: Answer<Response>) => void,
+    done: (answer: ForwardedOutcome<Response>) => void,
   ) => {
     // The cast is safe as long as `Response` is the response type of `api`.
-    const settle = done as (answer: Answer<unknown>) => void;
+    const settle = done as (answer: ForwardedOutcome<unknown>) => void;
     if (broker !== routing.localId) return forwarding.ask(broker, api, request, call, settle);
     let stop = nothing;
     const here: KafkaCall = { ...call, onGone: (given) => (stop = given), onUrgent: undefined };
@@ -43,7 +43,7 @@ export function askWith({ routing, forwarding }: AskDeps): Ask {
 }
 
 /** Returns a copy of the API with `serve` as its handler. */
-export const serving = <Request, Response>(
+export const withHandler = <Request, Response>(
   api: KafkaApi,
   serve: (request: Request, call: KafkaCall, respond: Respond<Response>) => void,
 ): KafkaApi =>

@@ -13,14 +13,14 @@ import type { ListTransactionsResponse } from '@relevo/kafka-protocol/gen/list-t
 import type { Caller } from '@relevo/services/core/caller';
 import type { Operation } from '@relevo/services/core/operations';
 import { checkCount } from '@relevo/services/core/request-limits';
-import type { Routed, Routing } from '@relevo/services/core/routing';
+import type { RoutedRequest, RequestRouter } from '@relevo/services/core/routing';
 import { logFieldsOf } from '../api.ts';
 import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
 import { wireErrorOf } from '../error-numbers.ts';
-import { askAll } from './ask-all.ts';
-import type { AskAllDeps } from './ask-all.ts';
-import { serving } from './ask.ts';
-import type { Ask } from './ask.ts';
+import { sendToBrokers } from './ask-all.ts';
+import type { SendToBrokersDeps } from './ask-all.ts';
+import { withHandler } from './ask.ts';
+import type { RequestSender } from './ask.ts';
 
 /** The APIs whose requests name a single group, by API key, with the operation to authorize. */
 const OF_ONE_GROUP: Readonly<Record<number, Operation>> = {
@@ -49,7 +49,11 @@ const NOBODY = new ApiError(
   'all brokers are fenced: try again when one has reached the controller',
 );
 
-export function byCoordinator(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaApi | undefined {
+export function routeToCoordinator(
+  api: KafkaApi,
+  ask: RequestSender,
+  deps: SendToBrokersDeps,
+): KafkaApi | undefined {
   const { routing } = deps;
   const options = { api, ask, deps, unreached: UNREACHED };
 
@@ -72,7 +76,7 @@ export function byCoordinator(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaA
     only: (request: Request, groups: ReadonlySet<string>) => Request,
     join: (responses: readonly Response[]) => Response,
   ): KafkaApi =>
-    serving<Request, Response>(api, (request, call, respond) => {
+    withHandler<Request, Response>(api, (request, call, respond) => {
       const { transactionalId, subscribedTopicNames: topics }: Named = request;
       const routed = { caller: call.caller, operation, transactionalId, topics };
       locateAll(routing, routed, groupsOf(request)).then(
@@ -84,7 +88,7 @@ export function byCoordinator(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaA
             api.serve(request, call, respond as (response: unknown) => void);
             return;
           }
-          askAll<Request, Response>(options, requests, call, (all) => {
+          sendToBrokers<Request, Response>(options, requests, call, (all) => {
             respond(all.length === 1 ? all[0] : join(all));
           });
         },
@@ -96,9 +100,9 @@ export function byCoordinator(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaA
     join: (responses: readonly Response[], caller: Caller) => Response,
     brokers: (caller: Caller) => readonly BrokerId[] = () => routing.brokers(),
   ): KafkaApi =>
-    serving<unknown, Response>(api, (request, call, respond) => {
+    withHandler<unknown, Response>(api, (request, call, respond) => {
       const requests = new Map(brokers(call.caller).map((id) => [id, request]));
-      askAll<unknown, Response>(options, requests, call, (all) => {
+      sendToBrokers<unknown, Response>(options, requests, call, (all) => {
         if (all.length > 0) respond(join(all, call.caller));
         // There was no broker to ask. Send an error, because an empty listing would be wrong.
         else refuse(NOBODY, request, call, respond);
@@ -160,8 +164,8 @@ const errorOf = (responses: readonly { readonly errorCode: number }[]): number =
 
 /** Maps each coordinator's broker id to its groups among `names`. Rejects if a coordinator is not known. */
 async function locateAll(
-  routing: Routing,
-  routed: Routed,
+  routing: RequestRouter,
+  routed: RoutedRequest,
   names: readonly string[],
 ): Promise<ReadonlyMap<BrokerId, ReadonlySet<string>>> {
   checkCount('groups', names.length);

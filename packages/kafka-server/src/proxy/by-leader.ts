@@ -18,17 +18,21 @@ import { offsetForLeaderEpochResponse } from '@relevo/kafka-protocol/gen/offset-
 import type { OffsetForLeaderEpochResponse } from '@relevo/kafka-protocol/gen/offset-for-leader-epoch-response';
 import type { Operation } from '@relevo/services/core/operations';
 import type { KafkaApi } from '../api.ts';
-import { askAll } from './ask-all.ts';
-import type { AskAllDeps } from './ask-all.ts';
-import { serving } from './ask.ts';
-import type { Ask } from './ask.ts';
-import { splitPartitions, splitTopics } from './leaders.ts';
+import { sendToBrokers } from './ask-all.ts';
+import type { SendToBrokersDeps } from './ask-all.ts';
+import { withHandler } from './ask.ts';
+import type { RequestSender } from './ask.ts';
+import { splitPartitionsByBroker, splitTopicsByBroker } from './leaders.ts';
 
 interface WithTopics {
   readonly topics: readonly unknown[];
 }
 
-export function byLeader(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaApi | undefined {
+export function routeToLeader(
+  api: KafkaApi,
+  ask: RequestSender,
+  deps: SendToBrokersDeps,
+): KafkaApi | undefined {
   /** Builds a handler that splits a request by partition leader, forwards the parts, and merges the responses. */
   const split = <Request extends WithTopics, Response extends WithTopics>(
     operation: Operation,
@@ -38,7 +42,7 @@ export function byLeader(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaApi | 
     ) => ReadonlyMap<BrokerId, Request['topics']>,
     responseOf: (joined: { readonly topics: Response['topics'][number][] }) => Response,
   ): KafkaApi =>
-    serving<Request, Response>(api, (request, call, respond) => {
+    withHandler<Request, Response>(api, (request, call, respond) => {
       const routed = { caller: call.caller, operation };
       const leader = (topic: string, partition: number): BrokerId =>
         deps.routing.leader(routed, topic, '', partition);
@@ -51,7 +55,7 @@ export function byLeader(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaApi | 
         'NOT_LEADER_OR_FOLLOWER',
         'the leader of the partition did not answer',
       ];
-      askAll<Request, Response>({ api, ask, deps, unreached }, all, call, (answers) =>
+      sendToBrokers<Request, Response>({ api, ask, deps, unreached }, all, call, (answers) =>
         respond(responseOf({ topics: answers.flatMap(({ topics }) => topics) })),
       );
     });
@@ -61,28 +65,32 @@ export function byLeader(api: KafkaApi, ask: Ask, deps: AskAllDeps): KafkaApi | 
       return split<ListOffsetsRequest, ListOffsetsResponse>(
         'listOffsets',
         (topics, leader) =>
-          splitPartitions(topics, ({ name }, { partitionIndex }) => leader(name, partitionIndex)),
+          splitPartitionsByBroker(topics, ({ name }, { partitionIndex }) =>
+            leader(name, partitionIndex),
+          ),
         listOffsetsResponse,
       );
     case 21:
       return split<DeleteRecordsRequest, DeleteRecordsResponse>(
         'deleteRecords',
         (topics, leader) =>
-          splitPartitions(topics, ({ name }, { partitionIndex }) => leader(name, partitionIndex)),
+          splitPartitionsByBroker(topics, ({ name }, { partitionIndex }) =>
+            leader(name, partitionIndex),
+          ),
         deleteRecordsResponse,
       );
     case 23:
       return split<OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse>(
         'listOffsets',
         (topics, leader) =>
-          splitPartitions(topics, ({ topic }, { partition }) => leader(topic, partition)),
+          splitPartitionsByBroker(topics, ({ topic }, { partition }) => leader(topic, partition)),
         offsetForLeaderEpochResponse,
       );
     case 61:
       return split<DescribeProducersRequest, DescribeProducersResponse>(
         'describeProducers',
         (topics, leader) =>
-          splitTopics(
+          splitTopicsByBroker(
             topics,
             ({ partitionIndexes }) => partitionIndexes,
             ({ name }, partition) => leader(name, partition),

@@ -21,15 +21,15 @@ import type {
   PartitionData,
 } from '@relevo/kafka-protocol/gen/fetch-response';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
-import type { Reservation } from '@relevo/services/core/memory-pool';
-import type { Routing } from '@relevo/services/core/routing';
+import type { MemoryReservation } from '@relevo/services/core/memory-pool';
+import type { RequestRouter } from '@relevo/services/core/routing';
 import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
-import { errorNumber } from '../error-numbers.ts';
-import { joined } from '../joined.ts';
-import { serving } from './ask.ts';
-import type { Ask } from './ask.ts';
-import type { Answer } from './forwarding.ts';
-import { splitPartitions } from './leaders.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
+import { mergeByKey } from '../joined.ts';
+import { withHandler } from './ask.ts';
+import type { RequestSender } from './ask.ts';
+import type { ForwardedOutcome } from './forwarding.ts';
+import { splitPartitionsByBroker } from './leaders.ts';
 
 const FETCH = 1;
 /**
@@ -40,21 +40,25 @@ const PROXIED_FETCH_BYTES_MAX = 4 * 1024 * 1024;
 const NO_SESSION = { sessionId: 0, sessionEpoch: -1, forgottenTopicsData: [] };
 
 interface FetchDeps {
-  readonly routing: Routing;
+  readonly routing: RequestRouter;
   readonly fetchBudget: FetchBudget;
   readonly clock: Clock;
 }
 
-export function fetchFromLeaders(api: KafkaApi, ask: Ask, deps: FetchDeps): KafkaApi | undefined {
+export function fetchFromLeaders(
+  api: KafkaApi,
+  ask: RequestSender,
+  deps: FetchDeps,
+): KafkaApi | undefined {
   if (api.key !== FETCH) return undefined;
-  return serving<FetchRequest, FetchResponse>(api, (request, call, respond) => {
+  return withHandler<FetchRequest, FetchResponse>(api, (request, call, respond) => {
     new ProxiedFetch({ api, ask, deps }, request, call, respond).start();
   });
 }
 
 interface FetchContext {
   readonly api: KafkaApi;
-  readonly ask: Ask;
+  readonly ask: RequestSender;
   readonly deps: FetchDeps;
 }
 
@@ -71,10 +75,10 @@ class ProxiedFetch {
   readonly #topics: ReadonlyMap<BrokerId, readonly FetchTopic[]>;
   #deadlineMs: number;
   /** The last answer of each leader. */
-  readonly #found = new Map<BrokerId, Found & { readonly reservation: Reservation }>();
+  readonly #found = new Map<BrokerId, Found & { readonly reservation: MemoryReservation }>();
   /** For each leader with a fetch in flight, the function that cancels that fetch. */
   readonly #open = new Map<BrokerId, () => void>();
-  #isOver = false;
+  #isEnded = false;
 
   constructor(
     context: FetchContext,
@@ -87,7 +91,7 @@ class ProxiedFetch {
     this.#respond = respond;
     this.#deadlineMs = context.deps.clock.monotonicMs() + request.maxWaitMs;
     const routed = { caller: call.caller, operation: 'fetch' } as const;
-    this.#topics = splitPartitions(request.topics, ({ topic, topicId }, { partition }) =>
+    this.#topics = splitPartitionsByBroker(request.topics, ({ topic, topicId }, { partition }) =>
       context.deps.routing.leader(routed, topic, topicId, partition),
     );
     // The response's byte limit is divided equally among the leaders.
@@ -102,25 +106,27 @@ class ProxiedFetch {
 
   start(): void {
     this.#call.onGone(() => this.#end());
-    this.#call.onUrgent?.(() => this.#hurry());
+    this.#call.onUrgent?.(() => this.#endLongPoll());
     if (this.#topics.size === 0) {
-      this.#ask(this.#context.deps.routing.localId, this.#request, () => this.#finish());
-    } else if (this.#topics.size === 1) this.#wait();
-    else this.#look();
+      this.#fetchFromLeader(this.#context.deps.routing.localId, this.#request, () =>
+        this.#finish(),
+      );
+    } else if (this.#topics.size === 1) this.#longPoll();
+    else this.#fetchWithoutWaiting();
   }
 
   /** Ends the long poll early: cancels the forwarded fetches, and repeats them with a wait time of 0. */
-  #hurry(): void {
+  #endLongPoll(): void {
     this.#deadlineMs = -Infinity;
     this.#discard();
-    this.#look();
+    this.#fetchWithoutWaiting();
   }
 
   /** Asks each partition leader for the records that it has now, without waiting. */
-  #look(): void {
+  #fetchWithoutWaiting(): void {
     for (const [broker, topics] of this.#topics) {
       const request = { ...this.#request, topics, maxWaitMs: 0, minBytes: 0 };
-      this.#ask(broker, request, () => {
+      this.#fetchFromLeader(broker, request, () => {
         if (this.#open.size > 0 || this.#found.size < this.#topics.size) return;
         const bytes = [...this.#found.values()].reduce(
           (sum, one) => sum + bytesIn(one.response),
@@ -128,7 +134,7 @@ class ProxiedFetch {
         );
         const isEnough = bytes >= Math.max(1, this.#request.minBytes);
         if (isEnough || this.#isUrgent() || this.#leftMs() === 0) this.#finish();
-        else this.#wait();
+        else this.#longPoll();
       });
     }
   }
@@ -137,13 +143,13 @@ class ProxiedFetch {
    * Long-polls all leaders, and responds to the client as soon as one returns records or an error,
    * or all have answered.
    */
-  #wait(): void {
+  #longPoll(): void {
     const maxWaitMs = this.#leftMs();
     const isOnly = this.#topics.size === 1;
     let unanswered = this.#topics.size;
     for (const [broker, topics] of this.#topics) {
-      if (this.#isOver) return;
-      this.#ask(broker, { ...this.#request, topics, maxWaitMs }, ({ response }) => {
+      if (this.#isEnded) return;
+      this.#fetchFromLeader(broker, { ...this.#request, topics, maxWaitMs }, ({ response }) => {
         unanswered -= 1;
         const hasSome = bytesIn(response) > 0 || isUrgent(response);
         if (isOnly || hasSome || unanswered === 0) this.#finish();
@@ -155,11 +161,11 @@ class ProxiedFetch {
    * Fetches from one leader. Records that do not fit into the fetch memory budget are dropped, and
    * fetched again when there is room.
    */
-  #ask(
+  #fetchFromLeader(
     broker: BrokerId,
     request: FetchRequest,
     then: (found: Found) => void,
-    reservation: Reservation = this.#context.deps.fetchBudget.responses.reservation(),
+    reservation: MemoryReservation = this.#context.deps.fetchBudget.responses.reservation(),
   ): void {
     const { api, ask, deps } = this.#context;
     let isAnswered = false;
@@ -175,7 +181,7 @@ class ProxiedFetch {
       this.#open.set(broker, stop);
       const hasRoom = await reservation.wait(bytes);
       if (this.#open.get(broker) !== stop) return;
-      if (hasRoom) this.#ask(broker, { ...request, maxWaitMs: 0 }, then, reservation);
+      if (hasRoom) this.#fetchFromLeader(broker, { ...request, maxWaitMs: 0 }, then, reservation);
       else keep({ response: empty, release: () => undefined });
     };
     const cancel = ask<FetchRequest, FetchResponse>(broker, api, request, this.#call, (answer) => {
@@ -183,7 +189,7 @@ class ProxiedFetch {
       const found = foundIn(answer, request);
       const bytes = bytesIn(found.response);
       const hasHadRoom = broker === deps.routing.localId || reservation.bytes > 0;
-      if (this.#isOver) found.release();
+      if (this.#isEnded) found.release();
       else if (hasHadRoom || reservation.trySet(bytes)) {
         reservation.set(bytes);
         keep(found);
@@ -193,7 +199,7 @@ class ProxiedFetch {
       }
     });
     if (isAnswered) return;
-    if (this.#isOver) cancel();
+    if (this.#isEnded) cancel();
     else
       this.#open.set(broker, () => {
         cancel();
@@ -210,7 +216,7 @@ class ProxiedFetch {
   }
 
   #finish(): void {
-    if (this.#isOver) return;
+    if (this.#isEnded) return;
     const found = [...this.#found.values()];
     this.#found.clear();
     this.#end();
@@ -222,7 +228,7 @@ class ProxiedFetch {
       isLeaderTold = true;
       return { ...one, currentLeader: { leaderId: onlyBroker.nodeId, leaderEpoch } };
     };
-    const responses = joined(
+    const responses = mergeByKey(
       found.flatMap(({ response }) => response.responses),
       ({ topic, topicId }) => `${topic}/${topicId}`,
       ({ partitions }) => partitions,
@@ -239,7 +245,7 @@ class ProxiedFetch {
   }
 
   #end(): void {
-    this.#isOver = true;
+    this.#isEnded = true;
     this.#discard();
   }
 
@@ -276,13 +282,13 @@ const isUrgent = ({ errorCode, responses }: FetchResponse): boolean =>
     partitions.some((one) => one.errorCode !== 0 || one.divergingEpoch.endOffset >= 0),
   );
 
-function foundIn(answer: Answer<FetchResponse>, { topics }: FetchRequest): Found {
+function foundIn(answer: ForwardedOutcome<FetchResponse>, { topics }: FetchRequest): Found {
   const release = answer.kind === 'lost' ? (): void => undefined : answer.release;
   if (answer.kind === 'answered' && answer.response !== undefined) {
     return { response: answer.response, release };
   }
   // The leader did not answer. This error makes the client refresh its metadata and fetch again.
-  const errorCode = errorNumber('NOT_LEADER_OR_FOLLOWER');
+  const errorCode = kafkaErrorCode('NOT_LEADER_OR_FOLLOWER');
   const lost = topics.map(({ topic, topicId, partitions }): FetchableTopicResponse =>
     fetchableTopicResponse({
       topic,

@@ -8,10 +8,10 @@ import type { BrokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Logger, MessageStream, Route } from '@relevo/base/ports';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
-import { CALLER } from '@relevo/node/peers/calls/common';
-import { checked } from '@relevo/node/peers/calls/schema';
-import { NoAnswer } from '@relevo/node/peers/connections';
-import type { Link } from '@relevo/node/peers/link';
+import { CALLER_SCHEMA } from '@relevo/node/peers/calls/common';
+import { validateAgainstSchema } from '@relevo/node/peers/calls/schema';
+import { NoAnswerError } from '@relevo/node/peers/connections';
+import type { MultiplexedLink } from '@relevo/node/peers/link';
 import {
   KafkaForwardingService,
   forwardedRequest,
@@ -19,11 +19,11 @@ import {
 } from '@relevo/rpc/gen/cluster/kafka-forwarding';
 import type { ForwardedRequest, ForwardedResponse } from '@relevo/rpc/gen/cluster/kafka-forwarding';
 import type { Caller } from '@relevo/services/core/caller';
-import type { Produces } from '@relevo/services/core/produces';
+import type { ProduceRequestHandler } from '@relevo/services/core/produces';
 import { FORWARDING_BYTES, kafkaCaller } from '../api.ts';
 import type { KafkaApi, KafkaCall, KafkaClient } from '../api.ts';
 
-export type Answer<Response> =
+export type ForwardedOutcome<Response> =
   | {
       readonly kind: 'answered';
       /** The broker's response. Undefined if the client wants none (acks=0). */
@@ -34,23 +34,23 @@ export type Answer<Response> =
   /** The target broker is unreachable or has disconnected. It may or may not have handled the request. */
   | { readonly kind: 'lost' };
 
-export interface ForwardingDeps {
+export interface RequestForwarderDeps {
   readonly logger: Logger;
   readonly brokerCalls: Pick<BrokerCalls, 'link' | 'messageBytesMax'>;
-  readonly produces: Produces;
+  readonly produces: ProduceRequestHandler;
   readonly apis: ReadonlyMap<number, KafkaApi>;
 }
 
 const nothing = (): void => undefined;
 
-export class Forwarding {
-  readonly #deps: ForwardingDeps;
-  readonly #forProducers: Link<ForwardedRequest, ForwardedResponse>;
-  readonly #forOthers: Link<ForwardedRequest, ForwardedResponse>;
+export class RequestForwarder {
+  readonly #deps: RequestForwarderDeps;
+  readonly #forProducers: MultiplexedLink<ForwardedRequest, ForwardedResponse>;
+  readonly #forOthers: MultiplexedLink<ForwardedRequest, ForwardedResponse>;
 
-  constructor(deps: ForwardingDeps) {
+  constructor(deps: RequestForwarderDeps) {
     this.#deps = deps;
-    const link = (): Link<ForwardedRequest, ForwardedResponse> =>
+    const link = (): MultiplexedLink<ForwardedRequest, ForwardedResponse> =>
       deps.brokerCalls.link(KafkaForwardingService.forward, {
         idOf: ({ id }) => id,
         cancellation: (id) => forwardedRequest({ id, isCancelled: true }),
@@ -73,7 +73,7 @@ export class Forwarding {
     api: KafkaApi,
     request: unknown,
     call: KafkaCall,
-    done: (answer: Answer<unknown>) => void,
+    done: (answer: ForwardedOutcome<unknown>) => void,
   ): () => void {
     const message = api.request.encode(request, call.version);
     if (message.length > this.#bytesMax) {
@@ -86,7 +86,7 @@ export class Forwarding {
       };
     }
     const from = api.isPipelined === true ? call.client.outlet : undefined;
-    const release = this.#deps.produces.passOn(message.length, from);
+    const release = this.#deps.produces.countForwarded(message.length, from);
     const { version, caller, client } = call;
     const { clientId, address: clientAddress } = caller;
     const facts = { apiKey: api.key, version, clientId, clientAddress, message };
@@ -95,7 +95,7 @@ export class Forwarding {
       (id) => forwardedRequest({ ...facts, id, caller: JSON.stringify(caller) }),
       (answer) => {
         release();
-        if (answer instanceof NoAnswer) return done({ kind: 'lost' });
+        if (answer instanceof NoAnswerError) return done({ kind: 'lost' });
         if (answer.mustClose) client.close();
         const response = answer.message && api.response.decode(answer.message, version);
         return done({ kind: 'answered', response, release: nothing });
@@ -169,7 +169,7 @@ export class Forwarding {
       const caller =
         json === ''
           ? kafkaCaller(client, clientId)
-          : checked<Caller>(CALLER, JSON.parse(json), 'caller');
+          : validateAgainstSchema<Caller>(CALLER_SCHEMA, JSON.parse(json), 'caller');
       api.serve(request, { caller, client, version, onGone }, (response, onSent) => {
         stops.delete(id);
         const isTooLarge =

@@ -3,13 +3,13 @@ import type { BrokerId } from '@relevo/base/ids';
 
 /**
  * Splits a request's topics by the broker that each partition goes to. It is a shorthand for
- * `splitTopics`, for topics with a `partitions` field.
+ * `splitTopicsByBroker`, for topics with a `partitions` field.
  */
-export const splitPartitions = <Topic extends { readonly partitions: readonly unknown[] }>(
+export const splitPartitionsByBroker = <Topic extends { readonly partitions: readonly unknown[] }>(
   topics: readonly Topic[],
   brokerOf: (topic: Topic, partition: Topic['partitions'][number]) => BrokerId,
 ): ReadonlyMap<BrokerId, readonly Topic[]> =>
-  splitTopics(
+  splitTopicsByBroker(
     topics,
     ({ partitions }) => partitions,
     brokerOf,
@@ -20,7 +20,7 @@ export const splitPartitions = <Topic extends { readonly partitions: readonly un
  * Splits the topics of a request by the broker that each partition goes to. `withOnly` copies a
  * topic with only the given partitions.
  */
-export function splitTopics<Topic, Partition>(
+export function splitTopicsByBroker<Topic, Partition>(
   topics: readonly Topic[],
   partitionsOf: (topic: Topic) => readonly Partition[],
   brokerOf: (topic: Topic, partition: Partition) => BrokerId,

@@ -4,27 +4,30 @@
  */
 import type { BrokerId } from '@relevo/base/ids';
 import type { KafkaApi } from '../api.ts';
-import { RESOURCE } from '../config-entries.ts';
-import type { Resource } from '../config-resources.ts';
-import { serving } from './ask.ts';
+import { CONFIG_RESOURCE_TYPE } from '../config-entries.ts';
+import type { ConfigResource } from '../config-resources.ts';
+import { withHandler } from './ask.ts';
 
 /** The API keys of DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. */
 const OF_SETTINGS: ReadonlySet<number> = new Set([32, 33, 44]);
 /** The config resource types whose resource name is a broker id. */
-const BROKER_TYPES: ReadonlySet<number> = new Set([RESOURCE.broker, RESOURCE.brokerLogger]);
+const BROKER_TYPES: ReadonlySet<number> = new Set([
+  CONFIG_RESOURCE_TYPE.broker,
+  CONFIG_RESOURCE_TYPE.brokerLogger,
+]);
 
 interface SettingsRequest {
-  readonly resources: readonly Resource[];
+  readonly resources: readonly ConfigResource[];
 }
 /** A response to DescribeConfigs (`results`) or to (Incremental)AlterConfigs (`responses`). */
 interface SettingsResponse {
-  readonly results?: readonly Resource[];
-  readonly responses?: readonly Resource[];
+  readonly results?: readonly ConfigResource[];
+  readonly responses?: readonly ConfigResource[];
 }
 
 export function withOwnName(api: KafkaApi, brokerId: BrokerId): KafkaApi | undefined {
   if (!OF_SETTINGS.has(api.key)) return undefined;
-  return serving<SettingsRequest, SettingsResponse>(api, (request, call, respond) => {
+  return withHandler<SettingsRequest, SettingsResponse>(api, (request, call, respond) => {
     const told = String(call.client.onlyBroker?.nodeId);
     const own = String(brokerId);
     const resources = request.resources.map((one) => renamed(one, told, own));
@@ -40,7 +43,7 @@ export function withOwnName(api: KafkaApi, brokerId: BrokerId): KafkaApi | undef
   });
 }
 
-const renamed = (resource: Resource, from: string, to: string): Resource =>
+const renamed = (resource: ConfigResource, from: string, to: string): ConfigResource =>
   BROKER_TYPES.has(resource.resourceType) && resource.resourceName === from
     ? { ...resource, resourceName: to }
     : resource;

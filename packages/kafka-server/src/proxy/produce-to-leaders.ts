@@ -20,14 +20,14 @@ import type {
   ProduceResponse,
   TopicProduceResponse,
 } from '@relevo/kafka-protocol/gen/produce-response';
-import type { Routing } from '@relevo/services/core/routing';
+import type { RequestRouter } from '@relevo/services/core/routing';
 import type { KafkaApi, KafkaCall, KafkaClient, Respond } from '../api.ts';
-import { errorNumber } from '../error-numbers.ts';
-import { joined } from '../joined.ts';
-import { serving } from './ask.ts';
-import type { Ask } from './ask.ts';
-import type { Answer } from './forwarding.ts';
-import { splitTopics } from './leaders.ts';
+import { kafkaErrorCode } from '../error-numbers.ts';
+import { mergeByKey } from '../joined.ts';
+import { withHandler } from './ask.ts';
+import type { RequestSender } from './ask.ts';
+import type { ForwardedOutcome } from './forwarding.ts';
+import { splitTopicsByBroker } from './leaders.ts';
 
 const PRODUCE = 0;
 /** Target size for one message that forwards produced batches to another broker. */
@@ -39,10 +39,14 @@ interface Place {
   batches: number;
 }
 
-export function produceToLeaders(api: KafkaApi, ask: Ask, routing: Routing): KafkaApi | undefined {
+export function produceToLeaders(
+  api: KafkaApi,
+  ask: RequestSender,
+  routing: RequestRouter,
+): KafkaApi | undefined {
   if (api.key !== PRODUCE) return undefined;
   const places = new WeakMap<KafkaClient, Map<string, Place>>();
-  return serving<ProduceRequest, ProduceResponse>(api, (request, call, respond) => {
+  return withHandler<ProduceRequest, ProduceResponse>(api, (request, call, respond) => {
     const known = places.get(call.client) ?? new Map<string, Place>();
     places.set(call.client, known);
     new ProxiedProduce({ api, ask, routing, places: known }, request, call, respond).start();
@@ -51,8 +55,8 @@ export function produceToLeaders(api: KafkaApi, ask: Ask, routing: Routing): Kaf
 
 interface ProduceContext {
   readonly api: KafkaApi;
-  readonly ask: Ask;
-  readonly routing: Routing;
+  readonly ask: RequestSender;
+  readonly routing: RequestRouter;
   readonly places: Map<string, Place>;
 }
 
@@ -78,7 +82,7 @@ class ProxiedProduce {
 
   start(): void {
     const { api, ask } = this.#context;
-    const byBroker = splitTopics(
+    const byBroker = splitTopicsByBroker(
       this.#withoutTooLarge(),
       ({ partitionData }) => partitionData,
       (topic, { index }) => this.#place(topic, index),
@@ -129,7 +133,7 @@ class ProxiedProduce {
     return place.broker;
   }
 
-  #answered(topics: readonly TopicProduceData[], answer: Answer<ProduceResponse>): void {
+  #answered(topics: readonly TopicProduceData[], answer: ForwardedOutcome<ProduceResponse>): void {
     const { places } = this.#context;
     for (const topic of topics) {
       for (const { index } of topic.partitionData) {
@@ -163,7 +167,7 @@ class ProxiedProduce {
     }
     const nodeId = client.onlyBroker?.nodeId ?? -1;
     let isLeaderTold = false;
-    const responses = joined(
+    const responses = mergeByKey(
       this.#results,
       ({ name, topicId }) => `${name}/${topicId}`,
       ({ partitionResponses }) => partitionResponses,
@@ -206,7 +210,7 @@ const refused = (
       partitionResponses: partitionData.map(({ index }) =>
         partitionProduceResponse({
           index,
-          errorCode: errorNumber(code),
+          errorCode: kafkaErrorCode(code),
           errorMessage,
           baseOffset: -1,
         }),

@@ -17,13 +17,13 @@
  */
 import type { Clock, Logger } from '@relevo/base/ports';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
-import type { Routing } from '@relevo/services/core/routing';
+import type { RequestRouter } from '@relevo/services/core/routing';
 import type { KafkaApi } from '../api.ts';
-import { askWith } from './ask.ts';
-import { byCoordinator } from './by-coordinator.ts';
-import { byLeader } from './by-leader.ts';
+import { createRequestSender } from './ask.ts';
+import { routeToCoordinator } from './by-coordinator.ts';
+import { routeToLeader } from './by-leader.ts';
 import { fetchFromLeaders } from './fetch-from-leaders.ts';
-import type { Forwarding } from './forwarding.ts';
+import type { RequestForwarder } from './forwarding.ts';
 import { withOwnName } from './own-name.ts';
 import { produceToLeaders } from './produce-to-leaders.ts';
 
@@ -31,14 +31,14 @@ import { produceToLeaders } from './produce-to-leaders.ts';
  * The id of the single broker that clients of `kafka.proxy` see. It is the same whichever real
  * broker they connect to.
  */
-export const ONLY_BROKER_ID = 1;
+export const PROXY_BROKER_ID = 1;
 
 export interface ProxyDeps {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly routing: Routing;
+  readonly routing: RequestRouter;
   readonly fetchBudget: FetchBudget;
-  readonly forwarding: Pick<Forwarding, 'ask'>;
+  readonly forwarding: Pick<RequestForwarder, 'ask'>;
 }
 
 /** Builds the APIs for clients of `kafka.proxy` by wrapping the ordinary ones in `direct`. */
@@ -46,12 +46,12 @@ export function proxiedApis(
   direct: ReadonlyMap<number, KafkaApi>,
   deps: ProxyDeps,
 ): ReadonlyMap<number, KafkaApi> {
-  const ask = askWith(deps);
+  const ask = createRequestSender(deps);
   const wrap = (api: KafkaApi): KafkaApi =>
     produceToLeaders(api, ask, deps.routing) ??
     fetchFromLeaders(api, ask, deps) ??
-    byLeader(api, ask, deps) ??
-    byCoordinator(api, ask, deps) ??
+    routeToLeader(api, ask, deps) ??
+    routeToCoordinator(api, ask, deps) ??
     withOwnName(api, deps.routing.localId) ??
     api;
   return new Map([...direct].map(([key, api]) => [key, wrap(api)]));

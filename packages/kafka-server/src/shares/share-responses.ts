@@ -8,14 +8,14 @@ import type {
 import type { ShareSessions } from '@relevo/queues/services/share-sessions';
 import type { PartitionAddress, Refusal } from '@relevo/services/core/topics';
 import type { KafkaCall } from '../api.ts';
-import type { Endpoints } from '../endpoints.ts';
-import { errorNumber, shortened } from '../error-numbers.ts';
-import { retriedCodeOf } from '../retried-codes.ts';
+import type { BrokerEndpoints } from '../endpoints.ts';
+import { kafkaErrorCode, truncateMessage } from '../error-numbers.ts';
+import { retriableCodeOfError } from '../retried-codes.ts';
 
 export interface ShareApiDeps {
   readonly logger: Logger;
   readonly brokerId: BrokerId;
-  readonly endpoints: Endpoints;
+  readonly endpoints: BrokerEndpoints;
   readonly shareSessions: ShareSessions;
 }
 
@@ -27,13 +27,13 @@ interface PartitionError {
 export const partitionError = (refusal: Refusal | undefined): PartitionError =>
   refusal === undefined
     ? { errorCode: 0, errorMessage: null }
-    : { errorCode: errorNumber(refusal.code), errorMessage: shortened(refusal.message) };
+    : { errorCode: kafkaErrorCode(refusal.code), errorMessage: truncateMessage(refusal.message) };
 
 export const fetchError = (refusal: Refusal): PartitionError =>
-  partitionError({ ...refusal, code: retriedCodeOf('shareFetch', refusal) });
+  partitionError({ ...refusal, code: retriableCodeOfError('shareFetch', refusal) });
 
 export const acknowledgementError = (refusal: Refusal | undefined): PartitionError =>
-  partitionError(refusal && { ...refusal, code: retriedCodeOf('acknowledgement', refusal) });
+  partitionError(refusal && { ...refusal, code: retriableCodeOfError('acknowledgement', refusal) });
 
 export interface PartitionAnswer<Data> {
   readonly at: PartitionAddress;

@@ -43,7 +43,7 @@ export const RECORDS_PER_STEP = 250;
 const MISDATED_MS = 24 * 3_600_000;
 
 /** A long computation that yields now and then, so that the caller can let the event loop run. */
-export type Work<Result> = Generator<undefined, Result, void>;
+export type YieldingWork<Result> = Generator<undefined, Result, void>;
 
 /** A record batch with its parsed header and, if it is compressed, its decompressed records. */
 export interface OpenedBatch {
@@ -80,11 +80,11 @@ const cursorOf = ({ bytes, header, decompressed }: OpenedBatch): RecordCursor =>
  * Records in `map` the latest offset of each key in the batch, ignoring records below offset
  * `from`. If the map gets full, returns the offset of the first record whose key did not fit.
  */
-export function* noteKeys(
+export function* recordLatestOffsets(
   batch: OpenedBatch,
   from: number,
   map: OffsetMap,
-): Work<Offset | undefined> {
+): YieldingWork<Offset | undefined> {
   const cursor = cursorOf(batch);
   for (let count = 1; cursor.next(); count++) {
     if (count % RECORDS_PER_STEP === 0) yield;
@@ -109,13 +109,13 @@ export interface SomeRecords {
 }
 
 /** Which of a batch's records survive compaction: all, none or some. */
-export type LeftRecords = { readonly kind: 'all' | 'none' } | SomeRecords;
+export type SurvivingRecords = { readonly kind: 'all' | 'none' } | SomeRecords;
 
 /**
  * Two alternating buffers for the records that compaction keeps of a batch, so that one batch can
  * be compressed while the next is prepared.
  */
-export class Scratch {
+export class ScratchBuffers {
   #next: Uint8Array = new Uint8Array(0);
   #last: Uint8Array = new Uint8Array(0);
 
@@ -130,8 +130,8 @@ export class Scratch {
 export function* compactRecords(
   batch: OpenedBatch,
   rules: CompactionRules,
-  scratch: Scratch,
-): Work<LeftRecords> {
+  scratch: ScratchBuffers,
+): YieldingWork<SurvivingRecords> {
   const { header } = batch;
   const cursor = cursorOf(batch);
   const isNew = header.nextOffset > rules.from || hasMisdatedHorizon(header, rules);
@@ -182,7 +182,7 @@ export function* compactMarker(
   batch: OpenedBatch,
   rules: CompactionRules,
   isListed: boolean,
-): Work<LeftRecords> {
+): YieldingWork<SurvivingRecords> {
   const horizonMs = horizonOf(batch.header);
   const isOver = horizonMs !== undefined && horizonMs <= rules.expiryMs;
   if (isOver && rules.dropsTombstones && !isListed) return { kind: 'none' };
@@ -254,7 +254,7 @@ export function* withBaseTimestamp(
   batch: OpenedBatch,
   runs: readonly number[],
   baseTimestamp: number,
-): Work<Uint8Array> {
+): YieldingWork<Uint8Array> {
   const cursor = cursorOf(batch);
   const writer = new ByteWriter(
     BATCH_OVERHEAD + cursor.bytes.length + 10 * batch.header.recordCount,

@@ -44,7 +44,7 @@ export class CompactedTransactions {
    * Notes which transactions still have a batch after compaction. Call it for each batch that
    * stays, in order, from the start of the log on.
    */
-  kept({ isTransactional, isControl, producerId }: BatchHeader): void {
+  noteKeptBatch({ isTransactional, isControl, producerId }: BatchHeader): void {
     if (isTransactional && !isControl) this.#withBatches.add(producerId);
   }
 

@@ -14,24 +14,24 @@ import type { CompressionCodecs } from '@relevo/record/compression';
 import type { Durability } from '../segment/durability.ts';
 import {
   RECORDS_PER_STEP,
-  Scratch,
+  ScratchBuffers,
   compactMarker,
   compactRecords,
-  noteKeys,
+  recordLatestOffsets,
   withRecords,
   withoutRecords,
 } from './compacted-batch.ts';
 import type {
   CompactionRules,
-  LeftRecords,
+  SurvivingRecords,
   OpenedBatch,
   SomeRecords,
-  Work,
+  YieldingWork,
 } from './compacted-batch.ts';
 import { CompactedFile } from '../segment/compacted-file.ts';
 import { CompactedTransactions } from './compacted-transactions.ts';
 import { groupSegments } from './compaction-plan.ts';
-import type { Dirt } from './compaction-plan.ts';
+import type { DirtyRange } from './compaction-plan.ts';
 import { LOG_SUFFIX, TEMPORARY_SUFFIX } from '../files/file-names.ts';
 import type { FreeSpace } from '../files/free-space.ts';
 import type { GapsFile } from './gaps-file.ts';
@@ -87,7 +87,7 @@ export interface CompactionTools {
 }
 
 /** The I/O that a compaction pass has done since it last yielded. */
-export interface CompactedPiece {
+export interface CompactionStepIo {
   readonly bytesRead: number;
   readonly bytesWritten: number;
 }
@@ -120,28 +120,33 @@ interface Remnant {
   readonly bytes: Uint8Array;
 }
 
-type Pieces<Result> = AsyncGenerator<CompactedPiece, Result, void>;
+type Pieces<Result> = AsyncGenerator<CompactionStepIo, Result, void>;
 
-const NOTHING: CompactedPiece = { bytesRead: 0, bytesWritten: 0 };
+const NOTHING: CompactionStepIo = { bytesRead: 0, bytesWritten: 0 };
 
 /** Thrown to abort a compaction if the log was truncated, closed or otherwise changed meanwhile. */
-class Interruption extends Error {}
+class CompactionInterrupted extends Error {}
 
 export class CompactionPass {
   readonly #host: CompactionHost;
-  readonly #dirt: Dirt;
+  readonly #dirt: DirtyRange;
   readonly #tools: CompactionTools;
   readonly #results: PassResults;
   readonly #check: BatchCheck;
   readonly #map: OffsetMap;
   readonly #lastBatches: LastBatches;
   readonly #transactions: CompactedTransactions;
-  readonly #scratch: Scratch = new Scratch();
+  readonly #scratch: ScratchBuffers = new ScratchBuffers();
   #generation: number;
   #reading: Segment | undefined;
   readonly #removed = { markersRemovedBelow: 0, tombstonesRemovedBelow: 0 };
 
-  constructor(host: CompactionHost, dirt: Dirt, tools: CompactionTools, results: PassResults) {
+  constructor(
+    host: CompactionHost,
+    dirt: DirtyRange,
+    tools: CompactionTools,
+    results: PassResults,
+  ) {
     this.#host = host;
     this.#dirt = dirt;
     this.#tools = tools;
@@ -156,7 +161,7 @@ export class CompactionPass {
   }
 
   /** How full the map from record keys to their latest offsets is, from 0 to 1. */
-  get mapShare(): number {
+  get mapUtilization(): number {
     return this.#map.size / this.#map.capacity;
   }
 
@@ -171,7 +176,8 @@ export class CompactionPass {
   #endAfter(error: unknown): PassEnd {
     // If the log has changed during compaction, the error is not reported: a segment that was
     // truncated meanwhile would look damaged.
-    if (error instanceof Interruption || !this.#isCurrent()) return { kind: 'interrupted' };
+    if (error instanceof CompactionInterrupted || !this.#isCurrent())
+      return { kind: 'interrupted' };
     if (error instanceof ReadFault) {
       const damage = this.#host.damaged(
         'the log is damaged',
@@ -191,8 +197,8 @@ export class CompactionPass {
     const { gapsFile, segments } = this.#host;
     const { from, upTo: end } = this.#dirt;
     const all = segments.all.filter(({ nextOffset }) => nextOffset <= end);
-    const upTo = yield* this.#noteKeys(all.filter(({ nextOffset }) => nextOffset > from));
-    await gapsFile.allow({ below: end });
+    const upTo = yield* this.#buildOffsetMap(all.filter(({ nextOffset }) => nextOffset > from));
+    await gapsFile.raiseLimits({ below: end });
     this.#assertCurrent();
     const { nowMs, expiryMs = nowMs, dropsTombstones } = this.#tools;
     const { deleteRetentionMs, segmentBytes } = this.#host.config();
@@ -238,14 +244,14 @@ export class CompactionPass {
   }
 
   #assertCurrent(): void {
-    if (!this.#isCurrent()) throw new Interruption();
+    if (!this.#isCurrent()) throw new CompactionInterrupted();
   }
 
   #beginPiece(segment: Segment, piece: readonly { readonly header: BatchHeader }[]): void {
     this.#assertCurrent();
     // Stop if retention has deleted the segment meanwhile. Its aborted transactions are then no
     // longer indexed, so aborted records would be mistaken for committed ones.
-    if (segment.isRemoved) throw new Interruption();
+    if (segment.isRemoved) throw new CompactionInterrupted();
     this.#transactions.prepare(piece);
   }
 
@@ -255,7 +261,7 @@ export class CompactionPass {
    * Fills the map with the latest offset of each key. Returns the offset up to which all keys are
    * in the map.
    */
-  async *#noteKeys(segments: readonly Segment[]): Pieces<Offset> {
+  async *#buildOffsetMap(segments: readonly Segment[]): Pieces<Offset> {
     const { from, upTo } = this.#dirt;
     let end = from;
     const isNew = ({ nextOffset }: BatchHeader): boolean => nextOffset > from;
@@ -270,7 +276,7 @@ export class CompactionPass {
             this.#lastBatches.note(header);
             records += header.recordCount;
             if (!header.isControl && !this.#transactions.isAborted(header)) {
-              const work = noteKeys(await stored.open(at), from, this.#map);
+              const work = recordLatestOffsets(await stored.open(at), from, this.#map);
               let next = work.next();
               for (; next.done !== true; next = work.next()) yield NOTHING;
               // The key-to-offset map filled up within this batch, so compact only up to the
@@ -313,14 +319,14 @@ export class CompactionPass {
     try {
       for (const segment of group) yield* this.#copy(segment, rules, file);
       if (file.indexes.latest === undefined) {
-        if (group.some(({ isRemoved }) => isRemoved)) throw new Interruption();
+        if (group.some(({ isRemoved }) => isRemoved)) throw new CompactionInterrupted();
         file.backdate(Math.max(...group.map((segment) => segment.writtenMs(rules.nowMs))));
       }
       await file.sync();
-      await this.#host.gapsFile.allow(this.#removed);
+      await this.#host.gapsFile.raiseLimits(this.#removed);
       this.#assertCurrent();
       const generation = await this.#results.replace(group, file);
-      if (generation === undefined) throw new Interruption();
+      if (generation === undefined) throw new CompactionInterrupted();
       this.#generation = generation;
       return file.sizeBytes;
     } finally {
@@ -343,7 +349,7 @@ export class CompactionPass {
       (!header.isControl || header.isTransactional) && header.baseOffset < rules.upTo;
     const keep = ({ header, bytes }: Remnant): void => {
       file.add(bytes);
-      this.#transactions.kept(header);
+      this.#transactions.noteKeptBatch(header);
     };
     /**
      * The previous batch, if compaction has removed all its records. It is written to the new
@@ -372,8 +378,8 @@ export class CompactionPass {
           const left = next.value;
           if (left.kind === 'all') keep({ header, bytes });
           else if (left.kind === 'some') {
-            await file.addChanged(bytes, this.#changed(bytes, header, left));
-            this.#transactions.kept(header);
+            await file.addChanged(bytes, this.#rebuildBatch(bytes, header, left));
+            this.#transactions.noteKeptBatch(header);
           } else {
             const rest = header.isControl
               ? Uint8Array.from(bytes)
@@ -387,7 +393,7 @@ export class CompactionPass {
           yield NOTHING;
         }
         stored.release();
-        await file.settle();
+        await file.drain();
         await file.syncSome();
         yield { bytesRead: stored.pieceBytes, bytesWritten: file.sizeBytes - before };
       }
@@ -399,7 +405,7 @@ export class CompactionPass {
     }
   }
 
-  *#compact(batch: OpenedBatch, rules: CompactionRules): Work<LeftRecords> {
+  *#compact(batch: OpenedBatch, rules: CompactionRules): YieldingWork<SurvivingRecords> {
     const { header } = batch;
     const isAborted = this.#transactions.isAborted(header);
     if (!header.isControl) {
@@ -412,7 +418,7 @@ export class CompactionPass {
   }
 
   /** Rebuilds a batch from the records that survive compaction, with its original compression. */
-  #changed(
+  #rebuildBatch(
     bytes: Uint8Array,
     { compression }: BatchHeader,
     left: SomeRecords,
@@ -426,7 +432,7 @@ export class CompactionPass {
 
   #read(segment: Segment, isOpened: (header: BatchHeader) => boolean): SegmentBatches {
     // Retention may have deleted the segment since the pass began.
-    if (segment.isRemoved) throw new Interruption();
+    if (segment.isRemoved) throw new CompactionInterrupted();
     this.#reading = segment;
     const { disk } = this.#host.deps;
     return new SegmentBatches(segment, {

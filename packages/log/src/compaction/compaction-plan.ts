@@ -14,7 +14,7 @@ import type { Segment } from '../segment/segment.ts';
 const OFFSETS_MAX = 2 ** 31 - 1;
 
 /** The part of a log that waits for compaction. */
-export interface Dirt {
+export interface DirtyRange {
   readonly from: Offset;
   readonly upTo: Offset;
   /** Bytes that were compacted before, and bytes that were not. */
@@ -48,7 +48,7 @@ export interface CompactionLimits {
   readonly overdueBelow: number;
 }
 
-export function findDirt(segments: readonly Segment[], limits: CompactionLimits): Dirt {
+export function findDirtyRange(segments: readonly Segment[], limits: CompactionLimits): DirtyRange {
   const { config, compactedTo, end, horizonMs, nowMs } = limits;
   const from = Math.max(compactedTo, segments[0]?.baseOffset ?? 0) as Offset;
   let upTo = from;
@@ -62,7 +62,7 @@ export function findDirt(segments: readonly Segment[], limits: CompactionLimits)
       continue;
     }
     if (isTooYoung(segment, config, nowMs)) break;
-    oldestMs ??= segment.beginsMs(nowMs);
+    oldestMs ??= segment.firstBatchTimestampMs(nowMs);
     dirtyBytes += segment.sizeBytes;
     upTo = segment.nextOffset;
   }
@@ -91,7 +91,7 @@ export function findDirt(segments: readonly Segment[], limits: CompactionLimits)
 
 function isTooYoung(segment: Segment, { minCompactionLagMs }: LogConfig, nowMs: number): boolean {
   if (minCompactionLagMs === 0) return false;
-  return segment.endsMs(nowMs) > nowMs - minCompactionLagMs;
+  return segment.maxTimestampMs(nowMs) > nowMs - minCompactionLagMs;
 }
 
 /** Groups neighbouring segments that are small enough to be compacted into one. */

@@ -7,22 +7,22 @@ import type { Disk } from '@relevo/base/ports';
 import { replaceFileDurably, replaceFileNow } from '../files/checkpoint-file.ts';
 import { COMPACTION_FILE } from '../files/file-names.ts';
 import { encodeGaps, higherLimits } from '../files/gaps.ts';
-import type { GapLimits, Gaps } from '../files/gaps.ts';
+import type { GapLimits, CompactionGaps } from '../files/gaps.ts';
 import { GroupCommit } from '../files/group-commit.ts';
-import { isDiskError, noRoomFor } from '../files/log-error.ts';
+import { isDiskError, diskFullError } from '../files/log-error.ts';
 import type { LogFiles } from '../segment/log-files.ts';
 import type { LogHealth } from '../segment/log-health.ts';
 
 export interface GapsFileHost {
   readonly disk: Disk;
   readonly directory: string;
-  readonly gaps: Gaps;
+  readonly gaps: CompactionGaps;
   readonly files: LogFiles;
   readonly health: LogHealth;
 }
 
 export class GapsFile {
-  readonly gaps: Gaps;
+  readonly gaps: CompactionGaps;
   readonly #host: GapsFileHost;
   readonly #commit: GroupCommit = new GroupCommit(() => this.#write());
   #wanted: GapLimits;
@@ -34,18 +34,18 @@ export class GapsFile {
   }
 
   /** The offset up to which the log may have been compacted, by this replica or by a leader that it copied. */
-  get reach(): number {
+  get maybeCompactedTo(): number {
     return Math.max(this.#wanted.below, this.gaps.statedBelow);
   }
 
   /** After a truncation, durably records that the log has no compaction gaps from `offset` on. */
   async limitTo(offset: Offset): Promise<void> {
-    if (this.reach <= offset) return;
+    if (this.maybeCompactedTo <= offset) return;
     await this.#commit.idle();
     this.#host.health.assertOnline();
     // Remember the offset that is still in the file until the write below has succeeded. Otherwise,
     // after a failed write, a retry would wrongly conclude that the file is up to date.
-    this.gaps.statedBelow = this.reach;
+    this.gaps.statedBelow = this.maybeCompactedTo;
     this.gaps.limitTo(offset);
     this.#wanted = higherLimits(this.gaps, {});
     await this.#commit.request();
@@ -73,17 +73,17 @@ export class GapsFile {
 
   /**
    * Raises the offsets below which the log may lack batches, markers and tombstones. The change is
-   * durable when this resolves. Rejects like `PartitionLog.make`.
+   * durable when this resolves. Rejects like `PartitionLog.prepareForAppends`.
    */
-  async allow(limits: Partial<GapLimits>): Promise<void> {
+  async raiseLimits(limits: Partial<GapLimits>): Promise<void> {
     if (this.gaps.covers(limits)) return;
     const { files, health } = this.#host;
     health.assertOnline();
-    await files.make('urgent');
+    await files.create('urgent');
     health.assertOnline();
     // A truncation can cancel the asynchronous creation of the log's directory. The checkpoint file
     // needs that directory, so create it synchronously if it is still missing.
-    files.makeNow();
+    files.createNow();
     this.#wanted = higherLimits(this.#wanted, limits);
     await this.#commit.request();
   }
@@ -97,7 +97,7 @@ export class GapsFile {
     try {
       await replaceFileDurably(disk, path, encodeGaps(limits, compactedTo), isCurrent);
     } catch (error) {
-      if (isDiskError(error, 'FULL')) throw noRoomFor(path, error);
+      if (isDiskError(error, 'FULL')) throw diskFullError(path, error);
       throw health.fail('could not write compaction-checkpoint', error);
     }
     // If the log was truncated during the write, the content is outdated, so write the file again.

@@ -17,7 +17,7 @@ type Digest = Int32Array;
 
 export class KeyDigest {
   readonly #secret: Int32Array;
-  /** The result of the last call of `take`. */
+  /** The result of the last call of `compute`. */
   readonly digest: Digest = new Int32Array(4);
 
   /** `secret`: 16 random bytes. */
@@ -30,7 +30,7 @@ export class KeyDigest {
    * Computes the digest of the bytes from `from` up to, but not including, `to`. Each 64-bit number
    * of the algorithm is a pair: `a` is the lower half of v0, and `A` the upper one.
    */
-  take(bytes: Uint8Array, from: number, to: number): void {
+  compute(bytes: Uint8Array, from: number, to: number): void {
     const secret = this.#secret;
     const k0 = secret[0] ?? 0;
     const K0 = secret[1] ?? 0;

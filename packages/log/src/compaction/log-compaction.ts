@@ -17,20 +17,20 @@
  */
 import { defined } from '@relevo/base/assert';
 import type { Offset } from '@relevo/base/ids';
-import { findDirt } from './compaction-plan.ts';
-import type { Dirt } from './compaction-plan.ts';
+import { findDirtyRange } from './compaction-plan.ts';
+import type { DirtyRange } from './compaction-plan.ts';
 import type { CompactedFile } from '../segment/compacted-file.ts';
 import { CompactionPass } from './compaction-pass.ts';
 import type { CompactionHost, CompactionTools } from './compaction-pass.ts';
 import { LOG_SUFFIX } from '../files/file-names.ts';
-import { NO_PACE, runInSlices } from '../files/steps.ts';
+import { NEVER_YIELD, runInSlices } from '../files/steps.ts';
 import type { Segment } from '../segment/segment.ts';
-import { hasSpares } from '../files/descriptor-reserve.ts';
+import { hasSpareDescriptors } from '../files/descriptor-reserve.ts';
 
 export class LogCompaction {
   readonly #host: CompactionHost;
   /** Segments that were merged into a compacted one, but whose files still exist. */
-  #leftover: Segment[] = [];
+  #undeletedSegments: Segment[] = [];
   /**
    * The earliest time at which a remaining tombstone may be removed. Undefined if no compaction
    * pass has completed since the log was opened.
@@ -54,8 +54,8 @@ export class LogCompaction {
   }
 
   /** The offset up to which the log may have been compacted, including by a pass that is still running. */
-  get reach(): number {
-    return Math.max(this.#host.gapsFile.reach, this.#plannedTo);
+  get maybeCompactedTo(): number {
+    return Math.max(this.#host.gapsFile.maybeCompactedTo, this.#plannedTo);
   }
 
   /** The offset from which the log has not been compacted yet. */
@@ -83,7 +83,7 @@ export class LogCompaction {
    * earlier. Uncompacted records below the offset `overdueBelow` make compaction due at once.
    * Throws a LogError if the log is not online.
    */
-  dirt(highWatermark: Offset, nowMs: number, overdueBelow = 0): Dirt {
+  dirtyRange(highWatermark: Offset, nowMs: number, overdueBelow = 0): DirtyRange {
     const { segments, gapsFile, config } = this.#host;
     this.#host.range();
     const stable = this.#host.producers.transactions.lastStableOffset(highWatermark);
@@ -91,7 +91,7 @@ export class LogCompaction {
     const { compactedTo } = gapsFile.gaps;
     const horizonMs = this.#tombstonesExpireMs(nowMs);
     return this.#host.health.reading(() =>
-      findDirt(segments.all, {
+      findDirtyRange(segments.all, {
         config: config(),
         compactedTo,
         end,
@@ -114,13 +114,13 @@ export class LogCompaction {
     const horizonMs = this.#tombstonesExpireMs(nowMs);
     const limits = { config, compactedTo: this.compactedTo, horizonMs, nowMs, overdueBelow: 0 };
     return health.reading(() => {
-      const dirt = findDirt(all, { ...limits, end: active.nextOffset });
+      const dirt = findDirtyRange(all, { ...limits, end: active.nextOffset });
       if (dirt.isDue) return 0;
       const young = segments.of(dirt.upTo);
-      const activeMs = active.sizeBytes > 0 ? active.beginsMs(nowMs) : Infinity;
+      const activeMs = active.sizeBytes > 0 ? active.firstBatchTimestampMs(nowMs) : Infinity;
       const dueMs = Math.min(
         Math.min(dirt.oldestMs ?? Infinity, activeMs) + config.maxCompactionLagMs,
-        young.isActive ? Infinity : young.endsMs(nowMs) + config.minCompactionLagMs,
+        young.isActive ? Infinity : young.maxTimestampMs(nowMs) + config.minCompactionLagMs,
         dirt.cleanBytes > 0 ? horizonMs : Infinity,
       );
       return dueMs - nowMs;
@@ -145,7 +145,7 @@ export class LogCompaction {
     const { active } = this.#host.segments;
     const { maxCompactionLagMs } = this.#host.config();
     if (active.sizeBytes === 0) return;
-    const beginsMs = this.#host.health.reading(() => active.beginsMs(nowMs));
+    const beginsMs = this.#host.health.reading(() => active.firstBatchTimestampMs(nowMs));
     if (nowMs - beginsMs < maxCompactionLagMs) return;
     this.#host.roll();
     // The old segment can be compacted only after the roll is synced. Sync now, because an idle log
@@ -154,10 +154,10 @@ export class LogCompaction {
   }
 
   /**
-   * Begins a compaction pass over the compactable part of the log, as returned by `dirt()`. Only
+   * Begins a compaction pass over the compactable part of the log, as returned by `dirtyRange()`. Only
    * one pass may run at a time.
    */
-  begin(dirt: Dirt, tools: CompactionTools): CompactionPass {
+  begin(dirt: DirtyRange, tools: CompactionTools): CompactionPass {
     this.#plannedTo = dirt.upTo;
     return new CompactionPass(this.#host, dirt, tools, {
       replace: (old, by) => this.replace(old, by),
@@ -176,9 +176,9 @@ export class LogCompaction {
     const { deps, directory, durability, gapsFile } = this.#host;
     this.#plannedTo = 0;
     gapsFile.beforeTruncatingTo(end);
-    if (this.#leftover.length === 0) return;
+    if (this.#undeletedSegments.length === 0) return;
     deps.disk.syncDirectoryNow(directory);
-    for (const segment of this.#leftover.splice(0)) {
+    for (const segment of this.#undeletedSegments.splice(0)) {
       segment.markDeleted();
       deps.disk.syncDirectoryNow(directory);
       durability.removed(segment);
@@ -209,7 +209,7 @@ export class LogCompaction {
       this.#host.health.state === 'online' &&
       this.#host.generation() === generation &&
       old.every((segment) => !segment.isRemoved);
-    await runInSlices(first.prepareIndexes(), NO_PACE);
+    await runInSlices(first.prepareIndexes(), NEVER_YIELD);
     if (!isCurrent()) return undefined;
     first.dropIndexFiles();
     starts.forget(first.baseOffset, end);
@@ -224,20 +224,20 @@ export class LogCompaction {
     deps.disk.rename(by.path, first.path(LOG_SUFFIX));
     compacted.adoptCompacted(by, end);
     segments.replace(old, compacted);
-    this.#leftover = old.slice(1);
+    this.#undeletedSegments = old.slice(1);
     this.#host.replaced();
     const replaced = this.#host.generation();
     await this.#syncNames();
 
-    while (this.#leftover.length > 0 && this.#host.health.state === 'online') {
-      const next = defined(this.#leftover[0], 'a segment to delete');
+    while (this.#undeletedSegments.length > 0 && this.#host.health.state === 'online') {
+      const next = defined(this.#undeletedSegments[0], 'a segment to delete');
       next.markDeleted();
       durability.removed(next);
-      this.#leftover.shift();
+      this.#undeletedSegments.shift();
       await this.#syncNames();
     }
     const isInUse = !compacted.isRemoved && this.#host.health.state === 'online';
-    if (!compacted.isActive && isInUse && hasSpares(deps.disk)) {
+    if (!compacted.isActive && isInUse && hasSpareDescriptors(deps.disk)) {
       compacted.writeIndexes();
       segments.indexesWritten(compacted);
     }

@@ -61,7 +61,7 @@ export class OffsetMap {
 
   /** The slot of the key, or the free one where it belongs. */
   #find(bytes: Uint8Array, from: number, to: number): number {
-    this.#keys.take(bytes, from, to);
+    this.#keys.compute(bytes, from, to);
     const { digest } = this.#keys;
     const first = digest[0] ?? 0;
     const second = digest[1] ?? 0;

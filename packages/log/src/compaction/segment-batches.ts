@@ -8,7 +8,7 @@ import type { Disk, DiskFile } from '@relevo/base/ports';
 import { BatchError } from '@relevo/record/batch-error';
 import { BATCH_OVERHEAD, readBatchHeader, sizeInBytesAt } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
-import { DECOMPRESSED_BYTES_MAX, Hold } from '@relevo/record/compression';
+import { DECOMPRESSED_BYTES_MAX, DecompressionReservation } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { recordsSection } from '@relevo/record/records';
 import type { OpenedBatch } from './compacted-batch.ts';
@@ -36,7 +36,7 @@ interface Opening {
   /** The index of this batch in the latest result of `SegmentBatches.next`. */
   readonly at: number;
   readonly batch: Promise<OpenedBatch>;
-  readonly hold: Hold;
+  readonly hold: DecompressionReservation;
 }
 
 export class SegmentBatches {
@@ -122,7 +122,7 @@ export class SegmentBatches {
   }
 
   #decompress(at: number, { bytes, header }: StoredBatchView): Opening {
-    const hold = new Hold();
+    const hold = new DecompressionReservation();
     const section = recordsSection(bytes, 0, header);
     const batch = this.#options.codecs
       .decompress(header.compression, section, DECOMPRESSED_BYTES_MAX, { hold })

@@ -6,7 +6,7 @@
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import type { Offset, Uuid } from '@relevo/base/ids';
 import type { Disk } from '@relevo/base/ports';
-import { readHint, replaceFileDurably } from '../files/checkpoint-file.ts';
+import { readFileIfReadable, replaceFileDurably } from '../files/checkpoint-file.ts';
 import { CLEAN_SHUTDOWN_FILE } from '../files/file-names.ts';
 
 export interface LogEnd {
@@ -16,9 +16,13 @@ export interface LogEnd {
 }
 
 /** Tells whether a log has the same end offset that was recorded at the last clean shutdown. */
-export type CleanMark = (end: LogEnd) => boolean;
+export type CleanShutdownCheck = (end: LogEnd) => boolean;
 
-export function writeCleanMark(root: string, disk: Disk, ends: readonly LogEnd[]): Promise<void> {
+export function writeCleanShutdownFile(
+  root: string,
+  disk: Disk,
+  ends: readonly LogEnd[],
+): Promise<void> {
   const byKey = Object.fromEntries(ends.map((end) => [keyOf(end), end.endOffset]));
   const text = JSON.stringify({ version: 0, ...(ends.length > 0 && { ends: byKey }) });
   return replaceFileDurably(disk, `${root}/${CLEAN_SHUTDOWN_FILE}`, utf8Encode(`${text}\n`));
@@ -28,7 +32,7 @@ export function writeCleanMark(root: string, disk: Disk, ends: readonly LogEnd[]
  * Reads and removes the clean-shutdown file. Returns undefined if it was not there. The removal is
  * durable before any log is opened, because the file is only valid for one start.
  */
-export function takeCleanMark(root: string, disk: Disk): CleanMark | undefined {
+export function takeCleanShutdownFile(root: string, disk: Disk): CleanShutdownCheck | undefined {
   const path = `${root}/${CLEAN_SHUTDOWN_FILE}`;
   if (!disk.exists(path)) return undefined;
   const ends = endsIn(path, disk);
@@ -43,7 +47,9 @@ export function takeCleanMark(root: string, disk: Disk): CleanMark | undefined {
  */
 function endsIn(path: string, disk: Disk): ReadonlyMap<string, unknown> {
   try {
-    const content: unknown = JSON.parse(utf8Decode(readHint(disk, path) ?? new Uint8Array()));
+    const content: unknown = JSON.parse(
+      utf8Decode(readFileIfReadable(disk, path) ?? new Uint8Array()),
+    );
     const ends = content instanceof Object && 'ends' in content ? content.ends : undefined;
     return new Map(ends instanceof Object ? Object.entries(ends) : []);
   } catch {

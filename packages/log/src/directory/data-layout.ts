@@ -18,7 +18,7 @@ import { QUORUM_DIRECTORY, parsePartitionName } from '../files/file-names.ts';
 import { LogError } from '../files/log-error.ts';
 import { NEW_LAYOUT, writeMetaProperties } from './meta-properties.ts';
 import type { FoundProperties } from './meta-properties.ts';
-import { isOrdinaryTopic, partitionDirectory } from '../files/partition-directory.ts';
+import { fitsDirectoryName, partitionDirectory } from '../files/partition-directory.ts';
 import { readTopicId, replaceMetadataNow } from '../files/partition-metadata.ts';
 
 /** The directory of the metadata log in version 1 of the data directory's layout. */
@@ -73,7 +73,7 @@ function movesOf(disk: Disk, root: string): Move[] {
   }
   for (const { name, directory } of disk.list(root)) {
     const parsed = directory ? parsePartitionName(name) : undefined;
-    if (parsed === undefined || isOrdinaryTopic(parsed.topic)) continue;
+    if (parsed === undefined || fitsDirectoryName(parsed.topic)) continue;
     const { topic, partition } = parsed;
     moves.push({ from: name, to: partitionDirectory(topic, partition), topic });
   }

@@ -2,7 +2,7 @@
 import type { LogCheckpoint } from '../segment/log-types.ts';
 import { LogError } from '../files/log-error.ts';
 import type { PartitionOffsets } from './offset-checkpoint.ts';
-import type { Pace } from '../files/steps.ts';
+import type { YieldPolicy } from '../files/steps.ts';
 import type { DirectoryParts } from './directory-parts.ts';
 
 const LOGS_AT_A_TIME = 32;
@@ -16,7 +16,7 @@ export class DirectoryCheckpoints {
   }
 
   /** Raises the recovery points and writes the checkpoint files; see `LogDirectory.checkpoint`. */
-  write(highWatermarks: PartitionOffsets, pace?: Pace): Promise<void> {
+  write(highWatermarks: PartitionOffsets, pace?: YieldPolicy): Promise<void> {
     const run = (): Promise<void> => this.#checkpoint(highWatermarks, pace);
     const next = this.#checkpointing.then(run, run);
     this.#checkpointing = next;
@@ -31,7 +31,10 @@ export class DirectoryCheckpoints {
     return this.#checkpointing.catch(() => undefined);
   }
 
-  async #checkpoint(highWatermarks: PartitionOffsets, pace: Pace | undefined): Promise<void> {
+  async #checkpoint(
+    highWatermarks: PartitionOffsets,
+    pace: YieldPolicy | undefined,
+  ): Promise<void> {
     const { logs, offsets } = this.#parts;
     const noted: LogCheckpoint[] = [];
     const given = [...highWatermarks].map(([name, at]) => [name, logs.get(name), at] as const);
@@ -64,7 +67,7 @@ export class DirectoryCheckpoints {
 export async function inBatches<Item>(
   items: readonly Item[],
   run: (item: Item) => Promise<void>,
-  pace?: Pace,
+  pace?: YieldPolicy,
   atATime: number = LOGS_AT_A_TIME,
 ): Promise<void> {
   for (let from = 0; from < items.length; from += atATime) {

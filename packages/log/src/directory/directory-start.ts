@@ -41,7 +41,7 @@ export interface DirectoryOwner {
 }
 
 /** Creates the directory and any missing parents, and syncs them so that they survive a power cut. */
-export function makeDurably(root: string, disk: Disk): void {
+export function createDirectoryDurably(root: string, disk: Disk): void {
   const made: string[] = [];
   for (let path = root; path !== '' && !disk.exists(path); path = parentOf(path)) made.push(path);
   disk.makeDirectory(root);
@@ -84,7 +84,11 @@ export function takeOwnership(
  * Removes directories and journal files whose deletion or creation was interrupted. If that fails,
  * the next start tries again. Returns what is left in the data directory, which may hold other programs' files.
  */
-export function sweep(root: string, disk: Disk, logger: Logger): DirectoryEntry[] {
+export function removeInterruptedLeftovers(
+  root: string,
+  disk: Disk,
+  logger: Logger,
+): DirectoryEntry[] {
   return disk.list(root).filter(({ name, directory }) => {
     const isOver = name.endsWith(DELETED_SUFFIX) || name.endsWith(TEMPORARY_SUFFIX);
     const isDraft = journalNumber(name.slice(0, -TEMPORARY_SUFFIX.length)) !== undefined;

@@ -20,7 +20,7 @@ export interface DoubtfulDeps {
 }
 
 /** Lets a failed log be opened again. If its files cannot be copied, it stays failed. */
-export function* pardon(
+export function* allowReopening(
   { disk, logger, failedLogs }: DoubtfulDeps,
   name: string,
   directory: string,
@@ -34,7 +34,7 @@ export function* pardon(
       why: error.message,
     });
   }
-  failedLogs.pardon(name);
+  failedLogs.trustAgain(name);
   logger.warn('a log that failed under an earlier release is checked and opened again', {
     log: name,
     do: 'check the disk, unless the cause was too many open files (EMFILE)',

@@ -26,7 +26,7 @@ import {
   decodeCheckpoint,
   encodeCheckpoint,
   parentOf,
-  readHint,
+  readFileIfReadable,
   replaceFileDurably,
 } from '../files/checkpoint-file.ts';
 import { DirectoryNames } from '../files/directory-names.ts';
@@ -42,7 +42,7 @@ import { GroupCommit } from '../files/group-commit.ts';
 import { OffsetCheckpoint, readOffsets } from './offset-checkpoint.ts';
 import {
   deletedDirectory,
-  digestDirectory,
+  hashedDirectoryName,
   identifyPartition,
   partitionDirectory,
 } from '../files/partition-directory.ts';
@@ -127,7 +127,7 @@ export class DurableLogs {
   }
 
   /** Whether the file `durable-logs` exists. If so, a log that it does not list has no durable records. */
-  get isWritten(): boolean {
+  get fileExists(): boolean {
     return this.#isWritten;
   }
 
@@ -141,7 +141,7 @@ export class DurableLogs {
   }
 
   /** Whether a log of this name, with any topic id, has had durable records. */
-  isNoted(name: string): boolean {
+  hasName(name: string): boolean {
     return this.#notes.has(name);
   }
 
@@ -149,7 +149,7 @@ export class DurableLogs {
    * Adds the log. Durable when this resolves. Cheap if it is already listed. Rejects with a
    * DiskError.
    */
-  note(name: string, topicId: Uuid): Promise<void> {
+  add(name: string, topicId: Uuid): Promise<void> {
     const known = this.#notes.get(name);
     if (known?.topicId === topicId) {
       return known.change <= this.#durableChanges ? Promise.resolve() : this.#commit.request();
@@ -175,7 +175,7 @@ export class DurableLogs {
   }
 
   /**
-   * Waits for running writes and closes the changes file. Call it after the last `note` and
+   * Waits for running writes and closes the changes file. Call it after the last `add` and
    * `remove`.
    */
   async close(): Promise<void> {
@@ -280,7 +280,7 @@ export function lostLogsOf(
 }
 
 const isDeletedOf = (deleted: string, { topic, partition }: TopicPartition): boolean =>
-  [partitionDirectory(topic, partition), digestDirectory(topic, partition)].some((directory) =>
+  [partitionDirectory(topic, partition), hashedDirectoryName(topic, partition)].some((directory) =>
     deleted.startsWith(deletedDirectory(directory, undefined).slice(0, -DELETED_SUFFIX.length)),
   );
 
@@ -296,12 +296,12 @@ function isEmpty(disk: Disk, directory: string): boolean {
 }
 
 /** An entry of the file `durable-logs`, which lists the logs that have had synced records. */
-export interface NotedLog {
+export interface DurableLogEntry {
   /** The log's topic id; undefined if unknown. */
   readonly topicId?: Uuid | undefined;
 }
 
-export function notedLog(disk: Disk, directory: string): NotedLog | undefined {
+export function durableLogEntry(disk: Disk, directory: string): DurableLogEntry | undefined {
   const slash = directory.lastIndexOf('/');
   const root = directory.slice(0, slash);
   const { notes } = readNotes(disk, root);
@@ -318,8 +318,8 @@ interface Notes {
 
 function readNotes(disk: Disk, root: string): Notes {
   const path = `${root}/${DURABLE_LOGS_FILE}`;
-  const written = decodeNotes(readHint(disk, path));
-  const changes = readHint(disk, path + CHANGES_SUFFIX) ?? NOTHING;
+  const written = decodeNotes(readFileIfReadable(disk, path));
+  const changes = readFileIfReadable(disk, path + CHANGES_SUFFIX) ?? NOTHING;
   if (written !== undefined) return { notes: applyChanges(written, changes), isWritten: true };
   const notes = new Map<string, Uuid | undefined>();
   const names = new DirectoryNames(disk, root);

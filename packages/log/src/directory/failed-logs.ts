@@ -25,7 +25,7 @@
  * can tell the controller. That draft is in the page cache, like the data that it warns of. So its
  * `failed` lines count too.
  */
-import { shellArguments, shellWord } from '@relevo/base/shell-words';
+import { shellArguments, quoteForShell } from '@relevo/base/shell-words';
 import { partitionName, uuid } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
@@ -34,7 +34,7 @@ import { messageOf } from '@relevo/base/errors';
 import {
   decodeCheckpoint,
   encodeCheckpoint,
-  readHint,
+  readFileIfReadable,
   replaceFileDurably,
   replaceFileNow,
 } from '../files/checkpoint-file.ts';
@@ -92,7 +92,7 @@ function removeDraft(disk: Disk, root: string): boolean {
 }
 
 function readList(disk: Disk, path: string): Map<string, FailedLog> | undefined {
-  const bytes = readHint(disk, path);
+  const bytes = readFileIfReadable(disk, path);
   if (bytes === undefined) return disk.exists(path) ? undefined : new Map();
   const lines = decodeCheckpoint(bytes);
   if (lines === undefined) return undefined;
@@ -158,7 +158,7 @@ export class FailedLogs {
       do:
         'the list is rewritten and now contains all logs. A log with another in-sync replica is copied ' +
         'again from there. For each log without one: stop the broker and run relevo log accept-loss ' +
-        `${shellWord(this.#root)} PARTITION`,
+        `${quoteForShell(this.#root)} PARTITION`,
     });
   }
 
@@ -180,7 +180,7 @@ export class FailedLogs {
   }
 
   /** Whether the log is listed in `failed-logs`, whatever the reason. */
-  isNoted(name: string, topicId: Uuid): boolean {
+  isListed(name: string, topicId: Uuid): boolean {
     return this.has(name, topicId) || this.#logs.get(name)?.topicId === topicId;
   }
 
@@ -193,7 +193,7 @@ export class FailedLogs {
    * Lists the log in `failed-logs` with this reason. Takes effect immediately. The file is written
    * in the background; if that fails, call `write` to retry.
    */
-  note(name: string, topicId: Uuid, why: 'failed' | 'other' | 'cut'): void {
+  add(name: string, topicId: Uuid, why: 'failed' | 'other' | 'cut'): void {
     const known = this.#logs.get(name);
     if (known?.topicId === topicId) {
       if (known.why === why || why === 'other' || known.why === 'failed') return;
@@ -225,14 +225,14 @@ export class FailedLogs {
    * (`failed`) or a truncation by recovery (`cut`). Call it when the log is healthy, and the
    * cluster metadata no longer list it as offline.
    */
-  settled(name: string): void {
+  clearFailure(name: string): void {
     const why = this.#logs.get(name)?.why;
     if (why === undefined || why === 'failed' || why === 'cut') return;
     this.removeLater(name);
   }
 
   /** Trusts a failed log again, as one that may lack synced records; see `doubtful-failures.ts`. */
-  pardon(name: string): void {
+  trustAgain(name: string): void {
     const log = this.#logs.get(name);
     if (log?.why !== 'failed') return;
     this.#logs.set(name, { ...log, why: 'cut' });
@@ -240,7 +240,7 @@ export class FailedLogs {
   }
 
   /** Whether an operator has accepted the loss of the log's damaged or missing records. */
-  isAccepted(name: string, topicId: Uuid): boolean {
+  isLossAccepted(name: string, topicId: Uuid): boolean {
     const log = this.#logs.get(name);
     return log?.topicId === topicId && log.why === 'accepted';
   }

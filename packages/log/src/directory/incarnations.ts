@@ -8,7 +8,7 @@
  * the file with more starts is used.
  */
 import type { Uuid } from '@relevo/base/ids';
-import { makeIncarnation, numberOfStart, parseIncarnation } from '@relevo/base/incarnation';
+import { makeIncarnation, incarnationNumber, parseIncarnation } from '@relevo/base/incarnation';
 import type { Incarnation } from '@relevo/base/incarnation';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk } from '@relevo/base/ports';
@@ -16,7 +16,7 @@ import { utf8Decode } from '@relevo/base/bytes';
 import {
   decodeCheckpoint,
   encodeCheckpoint,
-  readHint,
+  readFileIfReadable,
   replaceFileNow,
 } from '../files/checkpoint-file.ts';
 
@@ -43,11 +43,11 @@ export function beginIncarnation(disk: Disk, root: string, id: Uuid): readonly I
 }
 
 const lastNumber = (starts: readonly Incarnation[]): number =>
-  numberOfStart(starts.at(-1) ?? '') ?? 0;
+  incarnationNumber(starts.at(-1) ?? '') ?? 0;
 
 /** Reads the history of broker start-ups on this data directory. Empty if the file is missing or damaged. */
 function readIncarnations(disk: Disk, path: string): Incarnation[] {
-  const bytes = readHint(disk, path);
+  const bytes = readFileIfReadable(disk, path);
   if (bytes === undefined) return [];
   // Fall back to the format of older versions: one line per broker start, without header or CRC.
   const lines =

@@ -121,14 +121,14 @@ export class JournalCheckpoints {
     if (this.#steps > UNOPENED_WAIT) this.replayUnopened(PER_STEP, () => true);
     else if (overdueBelow > 0)
       this.replayUnopened(PER_STEP, (log) => isOverdue(journal.accountOf(log)));
-    const idle = watched.filter((account) => this.#visit(account, isSpaceLow));
+    const idle = watched.filter((account) => this.#shouldFlush(account, isSpaceLow));
     if (this.#isFlushing) return;
     const overdue = overdueBelow > 0 ? journal.live().filter(isOverdue) : [];
     void this.#flush([...new Set([...overdue, ...idle])], overdueBelow > 0 || isSpaceLow);
   }
 
   /** Returns whether to sync a log's own files now, because the log is idle or disk space is low. */
-  #visit(account: JournalAccount, isSpaceLow: boolean): boolean {
+  #shouldFlush(account: JournalAccount, isSpaceLow: boolean): boolean {
     const log = this.#parts.logs.get(account.log.name);
     if (!account.isLive || log?.isInJournal === true) {
       account.unwatch();

@@ -48,7 +48,7 @@ export class LogDeps implements PartitionLogDeps, RecoveryDeps {
   readonly #owner: LogOwner | undefined;
 
   constructor(shared: SharedLogDeps, account: JournalAccount, owner: LogOwner | undefined) {
-    const { journalBackedMemory, tails } = shared.parts.journal;
+    const { journalBackedMemory, writeBuffers: tails } = shared.parts.journal;
     this.journal = { account, onJournalBacked: shared.onJournalBacked, journalBackedMemory, tails };
     this.#shared = shared;
     this.#owner = owner;
@@ -93,7 +93,7 @@ export class LogDeps implements PartitionLogDeps, RecoveryDeps {
 
   holdsRecords(): Promise<void> {
     const { name, topicId } = this.journal.account.log;
-    return this.#shared.parts.durableLogs.note(name, topicId);
+    return this.#shared.parts.durableLogs.add(name, topicId);
   }
 
   beginsAt(start: Offset): Promise<void> {
@@ -105,13 +105,13 @@ export class LogDeps implements PartitionLogDeps, RecoveryDeps {
   beforeTruncation(): Step {
     const { name, topicId } = this.journal.account.log;
     const { failedLogs } = this.#shared.parts;
-    failedLogs.note(name, topicId, 'cut');
+    failedLogs.add(name, topicId, 'cut');
     return failedLogs.writeStep();
   }
 
   writeFailed(): void {
     const { name, topicId } = this.journal.account.log;
-    this.#shared.parts.failedLogs.note(name, topicId, 'failed');
+    this.#shared.parts.failedLogs.add(name, topicId, 'failed');
   }
 
   continuesAfterDamage(damage: LogError): boolean {

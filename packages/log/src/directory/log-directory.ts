@@ -24,11 +24,16 @@ import type { Incarnation } from '@relevo/base/incarnation';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Crc32c, Disk, Logger } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
-import { takeCleanMark, writeCleanMark } from './clean-mark.ts';
-import type { CleanMark, LogEnd } from './clean-mark.ts';
+import { takeCleanShutdownFile, writeCleanShutdownFile } from './clean-mark.ts';
+import type { CleanShutdownCheck, LogEnd } from './clean-mark.ts';
 import { DirectoryNames } from '../files/directory-names.ts';
 import { DirectoryOffsets } from './directory-offsets.ts';
-import { makeDurably, sweep, takeOwnership, findPartitions } from './directory-start.ts';
+import {
+  createDirectoryDurably,
+  removeInterruptedLeftovers,
+  takeOwnership,
+  findPartitions,
+} from './directory-start.ts';
 import type { DirectoryOwner } from './directory-start.ts';
 import { DurableLogs, lostLogsOf } from './durable-logs.ts';
 import type { LostLog } from './durable-logs.ts';
@@ -40,7 +45,7 @@ import { LogDeps } from './log-deps.ts';
 import type { LogOwner, SharedLogDeps } from './log-deps.ts';
 import { LogRemoval } from './log-removal.ts';
 import type { LogConfig } from '../files/log-config.ts';
-import { LogError, kindOf } from '../files/log-error.ts';
+import { LogError, openErrorKindOf } from '../files/log-error.ts';
 import { Journal } from '../journal/journal.ts';
 import { endOffsetOf, readJournal } from '../journal/journal-reader.ts';
 import type { ClosingFiles } from '../segment/log-types.ts';
@@ -48,8 +53,8 @@ import { JOURNAL_LAYOUT, writeMetaProperties, NEW_LAYOUT } from './meta-properti
 import type { FoundProperties } from './meta-properties.ts';
 import { beginIncarnation } from './incarnations.ts';
 import type { PartitionOffsets } from './offset-checkpoint.ts';
-import { metadataIn, statedTopic } from '../files/partition-directory.ts';
-import type { Leftover, PartitionDirectory } from '../files/partition-directory.ts';
+import { readDirectoryMetadata, topicNameToStore } from '../files/partition-directory.ts';
+import type { LeftoverDirectory, PartitionDirectory } from '../files/partition-directory.ts';
 import { PartitionLog } from '../partition/partition-log.ts';
 import { ProducerAges } from './producer-ages.ts';
 import type { ProducerBudget } from '../producers/producer-budget.ts';
@@ -57,12 +62,12 @@ import { WriteCount } from '../files/recent-writes.ts';
 import { SegmentCache } from '../segment/segment-cache.ts';
 import { JournalCheckpoints } from './journal-checkpoints.ts';
 import { runInSlices, runNow } from '../files/steps.ts';
-import type { Pace, Steps } from '../files/steps.ts';
+import type { YieldPolicy, Steps } from '../files/steps.ts';
 import type { Decompressor } from '../segment/time-lookup.ts';
 import { DirectoryCheckpoints, inBatches } from './directory-checkpoints.ts';
 import type { DirectoryParts } from './directory-parts.ts';
-import { assertSpares } from '../files/descriptor-reserve.ts';
-import { pardon } from './doubtful-failures.ts';
+import { assertSpareDescriptors } from '../files/descriptor-reserve.ts';
+import { allowReopening } from './doubtful-failures.ts';
 
 /**
  * How many new logs may be created, or synced for the first time, concurrently. The limit keeps I/O
@@ -122,7 +127,7 @@ export class LogDirectory {
   /** The last shutdown was clean: logs are opened without recovery. */
   readonly wasCleanShutdown: boolean;
   /** Tells whether a log has the same end offset that was recorded at the last clean shutdown. */
-  readonly hasCleanEnd: CleanMark;
+  readonly hasCleanEnd: CleanShutdownCheck;
   /**
    * The partitions found at start-up, opened or not. Most topic ids come from `durable-logs`, and
    * are compared with the log's files when it is opened.
@@ -160,7 +165,7 @@ export class LogDirectory {
   static open(options: LogDirectoryOptions, deps: LogDirectoryDeps): LogDirectory {
     let lock: { release(): void } | undefined;
     try {
-      makeDurably(options.root, deps.disk);
+      createDirectoryDurably(options.root, deps.disk);
       lock = deps.disk.lock(options.root);
       return new LogDirectory(options, deps, lock);
     } catch (error) {
@@ -187,15 +192,21 @@ export class LogDirectory {
     this.clusterId = this.#properties.clusterId;
     this.directoryId = this.#properties.directoryId;
     this.incarnations = beginIncarnation(disk, root, options.newDirectoryId());
-    const mark = takeCleanMark(root, disk);
+    const mark = takeCleanShutdownFile(root, disk);
     this.wasCleanShutdown = mark !== undefined;
     this.hasCleanEnd = mark ?? (() => false);
-    const listing = sweep(root, disk, deps.logger);
+    const listing = removeInterruptedLeftovers(root, disk, deps.logger);
     this.names = new DirectoryNames(disk, root, listing);
     const journalDeps = { ...deps, root, names: this.names };
     const stored = readJournal(root, journalDeps, listing);
     this.#journal = new Journal(stored, journalDeps, options.journalBackedBytesMax);
-    this.space = new FreeSpace(disk, root, options.reserveBytes, deps.logger, this.#journal.tails);
+    this.space = new FreeSpace(
+      disk,
+      root,
+      options.reserveBytes,
+      deps.logger,
+      this.#journal.writeBuffers,
+    );
     if (this.#properties.layout === JOURNAL_LAYOUT) this.#journal.files.allowAppends();
     const durableLogs = (this.#durableLogs = new DurableLogs(disk, root));
     const { recoveryPoints } = (this.#offsets = new DirectoryOffsets(disk, root, deps.logger));
@@ -205,11 +216,11 @@ export class LogDirectory {
     this.#failedLogs = new FailedLogs(disk, root, deps.logger, this.partitions);
     for (const { name, topic, partition, topicId } of this.partitions) {
       if (topicId === undefined) continue;
-      if (this.#failedLogs.isAccepted(name, topicId)) stored.acceptLoss(name);
+      if (this.#failedLogs.isLossAccepted(name, topicId)) stored.acceptLoss(name);
       else if (stored.mayLack({ name, topic, partition, topicId }))
-        this.#failedLogs.note(name, topicId, 'cut');
+        this.#failedLogs.add(name, topicId, 'cut');
     }
-    if (this.hasDoubtfulFailures) this.#pardonAll();
+    if (this.hasDoubtfulFailures) this.#trustAllAgain();
     this.lost = lostLogsOf(summary, (name, topicId) => {
       const foundId = this.#found.get(name)?.topicId;
       return foundId !== undefined && foundId === (topicId ?? foundId);
@@ -257,9 +268,10 @@ export class LogDirectory {
     return this.#properties.hasDoubtfulFailures;
   }
 
-  #pardonAll(): void {
+  #trustAllAgain(): void {
     for (const { name, topicId } of this.partitions) {
-      if (topicId !== undefined && this.#failedLogs.has(name, topicId)) runNow(this.#pardon(name));
+      if (topicId !== undefined && this.#failedLogs.has(name, topicId))
+        runNow(this.#trustAgain(name));
     }
     try {
       this.#failedLogs.writeNow();
@@ -277,8 +289,8 @@ export class LogDirectory {
     }
   }
 
-  #pardon(name: string): Steps<void> {
-    return pardon({ ...this.#deps, failedLogs: this.#failedLogs }, name, this.pathOf(name));
+  #trustAgain(name: string): Steps<void> {
+    return allowReopening({ ...this.#deps, failedLogs: this.#failedLogs }, name, this.pathOf(name));
   }
 
   #rewriteJournalBacked(): void {
@@ -317,7 +329,7 @@ export class LogDirectory {
    * decides about pauses. If the data directory is closed meanwhile, it rejects with a LogError,
    * `closed`.
    */
-  async openLogInSlices(options: OpenLogOptions, pace: Pace): Promise<PartitionLog> {
+  async openLogInSlices(options: OpenLogOptions, pace: YieldPolicy): Promise<PartitionLog> {
     const name = this.#nameOf(options);
     const yieldIfDue = (): Promise<void> | undefined => {
       if (this.#closing) throw new LogError('closed', `${this.root} is closed`);
@@ -342,17 +354,18 @@ export class LogDirectory {
   }
 
   /** The partition as found at start-up, if it was there and was not deleted since. */
-  found(name: string): PartitionDirectory | undefined {
+  foundAtStartup(name: string): PartitionDirectory | undefined {
     return this.#found.get(name);
   }
 
   /** If the log found under this name at start-up belongs to a topic other than `topicId`, returns its topic id. */
-  foreignId(name: string, topicId: Uuid): Uuid | undefined {
+  conflictingTopicId(name: string, topicId: Uuid): Uuid | undefined {
     if ((this.#found.get(name)?.topicId ?? topicId) === topicId) return undefined;
     // The topic id found at start-up may be outdated, because it may come from the broker's list of
     // logs (`durable-logs`). Confirm the mismatch with the id that is stored in the log itself.
     const storedId =
-      this.#journal.journalBackedId(name) ?? metadataIn(this.#deps.disk, this.pathOf(name)).topicId;
+      this.#journal.journalBackedId(name) ??
+      readDirectoryMetadata(this.#deps.disk, this.pathOf(name)).topicId;
     return storedId === topicId ? undefined : storedId;
   }
 
@@ -374,15 +387,15 @@ export class LogDirectory {
       const message = `"${topic}" is not a valid topic name, so it cannot have a log in ${this.root}`;
       throw new LogError('foreign', message);
     }
-    assertSpares(this.#deps.disk);
+    assertSpareDescriptors(this.#deps.disk);
     const directoryName = this.names.claim({ topic, partition });
     const directory = `${this.root}/${directoryName}`;
-    if (this.#doubtful.has(name)) yield* this.#pardon(name);
+    if (this.#doubtful.has(name)) yield* this.#trustAgain(name);
     this.#doubtful.delete(name);
     const heldRecords = this.#durableLogs.has(name, topicId);
     const isTrusted = !this.#failedLogs.has(name, topicId);
     const isJournalBacked = this.#journal.journalBackedId(name) === topicId;
-    const acceptsLoss = this.#failedLogs.isAccepted(name, topicId);
+    const acceptsLoss = this.#failedLogs.isLossAccepted(name, topicId);
     const isThere =
       this.#journal.journalBackedId(name) !== undefined || this.#deps.disk.exists(directory);
     if (!isTrusted && isThere) throw notTrusted(this.root, name);
@@ -403,7 +416,7 @@ export class LogDirectory {
         nowMs,
         journalBacked,
         directory,
-        topic: statedTopic(directoryName, topic),
+        topic: topicNameToStore(directoryName, topic),
         makeLater: true,
         // A new log that exists only in the shared journal has no index files, so it needs recovery
         // even after a clean shutdown.
@@ -411,9 +424,9 @@ export class LogDirectory {
         acceptsLoss,
         heldRecords,
         recoveryPoint: this.#offsets.recoveryPoints.get(name),
-        highWatermark: this.#offsets.highWatermarks.proof(name),
+        highWatermark: this.#offsets.highWatermarks.durableOffset(name),
         localLogStartOffset: this.#offsets.logStarts.get(name),
-        startProof: this.#offsets.logStarts.proof(name),
+        startProof: this.#offsets.logStarts.durableOffset(name),
       },
       new LogDeps(this.#logDeps, account, options.owner),
     );
@@ -434,7 +447,7 @@ export class LogDirectory {
     if (log.logEndOffset > log.localLogStartOffset) {
       // The file `durable-logs` must list every log that has records, but older versions did not
       // write it. So add this log now. If that fails, the next append tries again.
-      this.#durableLogs.note(name, topicId).catch((error: unknown) => {
+      this.#durableLogs.add(name, topicId).catch((error: unknown) => {
         const facts = { log: name, why: messageOf(error) };
         this.#deps.logger.warn(
           'could not add a log to the file durable-logs; the next append retries',
@@ -463,11 +476,11 @@ export class LogDirectory {
 
   /** Records in the file `failed-logs` that the replica is offline, so that this is known after a restart. */
   noteOffline(name: string, topicId: Uuid): void {
-    this.#failedLogs.note(name, topicId, 'other');
+    this.#failedLogs.add(name, topicId, 'other');
   }
 
   /** Resolves when all changes so far to the file `failed-logs` are durable. Rejects with a DiskError. */
-  writeNotes(): Promise<void> {
+  writeFailedLogs(): Promise<void> {
     return this.#failedLogs.write();
   }
 
@@ -475,18 +488,18 @@ export class LogDirectory {
    * Whether the file `failed-logs` lists this log, because it went offline (now or earlier) or
    * because an operator has accepted that it loses records.
    */
-  isNoted(name: string, topicId: Uuid): boolean {
-    return this.#failedLogs.isNoted(name, topicId);
+  isListedAsFailed(name: string, topicId: Uuid): boolean {
+    return this.#failedLogs.isListed(name, topicId);
   }
 
   /**
    * Marks the log as failed, so that it cannot be opened. Call it if the cluster metadata lists the
    * replica as offline but the file `failed-logs` does not: a failing disk may have lost the entry.
    */
-  distrust(name: string, topicId: Uuid): void {
+  markFailed(name: string, topicId: Uuid): void {
     const isThere =
       this.#journal.journalBackedId(name) === topicId || this.#deps.disk.exists(this.pathOf(name));
-    if (isThere) this.#failedLogs.note(name, topicId, 'failed');
+    if (isThere) this.#failedLogs.add(name, topicId, 'failed');
     if (isThere && this.hasDoubtfulFailures) this.#doubtful.add(name);
   }
 
@@ -494,8 +507,8 @@ export class LogDirectory {
    * Clears the offline mark that `noteOffline` has stored for a log. Call it when the replica is
    * healthy, and the cluster metadata say so too.
    */
-  settled(name: string): void {
-    this.#failedLogs.settled(name);
+  clearOffline(name: string): void {
+    this.#failedLogs.clearFailure(name);
   }
 
   /**
@@ -515,7 +528,7 @@ export class LogDirectory {
   }
 
   /** Whether this log has had durable records. */
-  heldRecords(name: string, topicId: Uuid): boolean {
+  hadDurableRecords(name: string, topicId: Uuid): boolean {
     return this.#durableLogs.has(name, topicId);
   }
 
@@ -536,7 +549,7 @@ export class LogDirectory {
    * there or later.
    */
   savedStart(name: string): Offset {
-    const saved = this.#offsets.logStarts.proof(name) ?? ZERO;
+    const saved = this.#offsets.logStarts.durableOffset(name) ?? ZERO;
     return Math.min(saved, this.#logs.get(name)?.startSinceEmptied ?? saved) as Offset;
   }
 
@@ -588,8 +601,8 @@ export class LogDirectory {
    * In the background, makes records that are durable only in the shared journal durable in their
    * logs' own files, a few logs at a time. Deletes the journal files that no log needs.
    */
-  flushSome(pace?: Pace, idleSteps?: number): void {
-    void this.#journal.tails.step(this.space.isLow, pace);
+  flushSome(pace?: YieldPolicy, idleSteps?: number): void {
+    void this.#journal.writeBuffers.step(this.space.isLow, pace);
     this.#journalCheckpoints.step(this.space.isLow, idleSteps);
     this.#logDeps.producerAges?.step(this.#logs, (name) => this.#found.has(name));
   }
@@ -611,7 +624,7 @@ export class LogDirectory {
    * Whether `failed-logs` has unwritten changes, so that a checkpoint is needed even if no offset
    * has moved.
    */
-  get mustWrite(): boolean {
+  get hasUnwrittenFailures(): boolean {
     return this.#failedLogs.isChanged;
   }
 
@@ -619,7 +632,7 @@ export class LogDirectory {
    * Lists the directories that could be deleted: those of logs that are not open, and those kept
    * for an operator to inspect. It may omit a log if `isWanted` returns true for its topic id.
    */
-  leftovers(isWanted: (topicId: Uuid) => boolean = () => false): Leftover[] {
+  leftovers(isWanted: (topicId: Uuid) => boolean = () => false): LeftoverDirectory[] {
     return this.#removal.leftovers(isWanted);
   }
 
@@ -635,12 +648,12 @@ export class LogDirectory {
    * Removes a directory returned by `leftovers`. False if it is gone or in use now. Durable when it
    * resolves.
    */
-  removeLeftover(leftover: Leftover): Promise<boolean> {
+  removeLeftover(leftover: LeftoverDirectory): Promise<boolean> {
     return this.#removal.removeLeftover(leftover);
   }
 
   /** Closes a log that went offline, so that it can be opened again. */
-  async drop(name: string): Promise<void> {
+  async closeOffline(name: string): Promise<void> {
     const log = this.#logs.get(name);
     if (log === undefined) return;
     this.#logs.delete(name);
@@ -654,7 +667,7 @@ export class LogDirectory {
    * after the other. `pace` decides when to yield to the event loop; by default, there are no
    * pauses.
    */
-  checkpoint(highWatermarks: PartitionOffsets, pace?: Pace): Promise<void> {
+  checkpoint(highWatermarks: PartitionOffsets, pace?: YieldPolicy): Promise<void> {
     return this.#checkpoints.write(highWatermarks, pace);
   }
 
@@ -680,7 +693,7 @@ export class LogDirectory {
     await this.#durableLogs.close();
     await this.#journal.close();
     if (isClean && this.#unclean.size === 0)
-      await writeCleanMark(this.root, this.#deps.disk, cleanEnds);
+      await writeCleanShutdownFile(this.root, this.#deps.disk, cleanEnds);
     this.#lock.release();
   }
 
@@ -709,5 +722,5 @@ export class LogDirectory {
 function openError(name: string, error: unknown): unknown {
   if (!(error instanceof DiskError)) return error;
   const message = `cannot open the log of ${name}: ${error.message}`;
-  return new LogError(kindOf(error), message, { cause: error });
+  return new LogError(openErrorKindOf(error), message, { cause: error });
 }

@@ -13,11 +13,11 @@ import {
 import {
   deletedDirectory,
   identifyPartition,
-  metadataIn,
+  readDirectoryMetadata,
   setAsideTopicId,
   setAsideDirectory,
 } from '../files/partition-directory.ts';
-import type { Leftover, PartitionDirectory } from '../files/partition-directory.ts';
+import type { LeftoverDirectory, PartitionDirectory } from '../files/partition-directory.ts';
 import type { JournalCheckpoints } from './journal-checkpoints.ts';
 import { runNow } from '../files/steps.ts';
 import { readTopicId } from '../files/partition-metadata.ts';
@@ -46,7 +46,7 @@ export class LogRemoval {
   }
 
   async delete(name: string, topicId: Uuid): Promise<void> {
-    const deleting = this.#deleteIfOf(name, topicId);
+    const deleting = this.#deleteIfOfTopic(name, topicId);
     this.#deleting.add(deleting);
     try {
       await deleting;
@@ -74,7 +74,7 @@ export class LogRemoval {
     // Do not move a directory that belongs to another topic of the same name. It is this topic's if
     // either the file `durable-logs` or the log's own metadata says so, because the latter may be
     // corrupt.
-    if (!durableLogs.has(name, topicId) && !this.#isOf(name, topicId)) return undefined;
+    if (!durableLogs.has(name, topicId) && !this.#belongsToTopic(name, topicId)) return undefined;
     if (journal.found.get(name)?.isDamaged === false) runNow(this.#checkpoints.replay(name));
     const from = pathOf(name);
     if (!disk.exists(from)) return undefined;
@@ -85,10 +85,10 @@ export class LogRemoval {
     return { from, to };
   }
 
-  leftovers(isWanted: (topicId: Uuid) => boolean): Leftover[] {
+  leftovers(isWanted: (topicId: Uuid) => boolean): LeftoverDirectory[] {
     const { disk, root, logs, durableLogs } = this.#parts;
     this.#checkpoints.replayUnopened(REPLAYED_PER_LISTING, ({ topicId }) => !isWanted(topicId));
-    const found: Leftover[] = [];
+    const found: LeftoverDirectory[] = [];
     for (const { name: directory, directory: isDirectory } of disk.list(root)) {
       if (!isDirectory || logs.has(directory)) continue;
       const listedId = durableLogs.topicIdOf(directory);
@@ -106,7 +106,7 @@ export class LogRemoval {
     return found;
   }
 
-  async removeLeftover({ directory, topicId, name }: Leftover): Promise<boolean> {
+  async removeLeftover({ directory, topicId, name }: LeftoverDirectory): Promise<boolean> {
     const { disk, root, logs, unclean, durableLogs, journal } = this.#parts;
     const path = `${root}/${directory}`;
     if ((name !== undefined && logs.has(name)) || !disk.exists(path)) return false;
@@ -128,12 +128,12 @@ export class LogRemoval {
     return true;
   }
 
-  async #deleteIfOf(name: string, topicId: Uuid): Promise<void> {
+  async #deleteIfOfTopic(name: string, topicId: Uuid): Promise<void> {
     const { opening, names } = this.#parts;
     // Wait until the log has been opened. If that fails, the caller that opens it gets the error.
     if (opening.has(name)) await opening.get(name)?.catch(() => undefined);
     const parsed = parsePartitionName(name);
-    if (parsed === undefined || !this.#isOf(name, topicId)) return;
+    if (parsed === undefined || !this.#belongsToTopic(name, topicId)) return;
     const directory = names.of(parsed);
     await this.#delete(name, topicId);
     this.#release(name, directory);
@@ -178,12 +178,12 @@ export class LogRemoval {
   }
 
   /** False if what is stored under this partition name has another topic id. */
-  #isOf(name: string, topicId: Uuid): boolean {
+  #belongsToTopic(name: string, topicId: Uuid): boolean {
     const { logs, journal, disk, pathOf } = this.#parts;
     const found =
       logs.get(name)?.topicId ??
       journal.journalBackedId(name) ??
-      metadataIn(disk, pathOf(name)).topicId;
+      readDirectoryMetadata(disk, pathOf(name)).topicId;
     return found === undefined || found === topicId;
   }
 
@@ -196,15 +196,15 @@ export class LogRemoval {
     const isUsed = logs.has(name) || opening.has(name);
     if (!isUsed && !disk.exists(`${root}/${directory}`)) {
       names.release(directory);
-      if (!durableLogs.isNoted(name)) offsets.discard(name);
+      if (!durableLogs.hasName(name)) offsets.discard(name);
     }
   }
 
   #isIncomplete({ name, directory, topicId }: PartitionDirectory): boolean {
     const { disk, root, durableLogs, offsets } = this.#parts;
     const path = `${root}/${directory}`;
-    if (topicId !== undefined || !durableLogs.isWritten) return false;
-    if (durableLogs.isNoted(name) || (offsets.recoveryPoints.get(name) ?? 0) > 0) return false;
+    if (topicId !== undefined || !durableLogs.fileExists) return false;
+    if (durableLogs.hasName(name) || (offsets.recoveryPoints.get(name) ?? 0) > 0) return false;
     // Keep the directory if it has files that a log would not create: a person has put them there.
     if (!disk.list(path).every((entry) => isLogFile(entry.name))) return false;
     try {

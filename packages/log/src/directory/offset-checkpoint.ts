@@ -10,9 +10,9 @@ import {
   decodeCheckpoint,
   encodeCheckpoint,
   isOurCheckpoint,
-  readHint,
+  readFileIfReadable,
   replaceFileOffLoop,
-  overtakeFileNow,
+  replaceFileCancellingWrites,
 } from '../files/checkpoint-file.ts';
 import { parsePartitionName } from '../files/file-names.ts';
 import { GroupCommit } from '../files/group-commit.ts';
@@ -36,7 +36,7 @@ export class OffsetCheckpoint {
   readonly #commit: GroupCommit = new GroupCommit(() => this.#write());
   #changed = false;
   /** Counts synchronous rewrites of the file, so that a background write can tell that its content is outdated. */
-  #forgotten = 0;
+  #rewriteCount = 0;
 
   /** Reads the checkpoint at `path`. Ignores a damaged file. */
   constructor(disk: Disk, path: string, logger: Logger) {
@@ -60,7 +60,7 @@ export class OffsetCheckpoint {
    * Returns undefined if an older Relevo version wrote it: those versions could remove records
    * before updating the checkpoint, so a mismatch would not prove a loss.
    */
-  proof(name: string): Offset | undefined {
+  durableOffset(name: string): Offset | undefined {
     const line = (this.#durableLines.has(name) ? this.#durableLines : this.#lines).get(name);
     return line === undefined || line.endsWith(UNPROVEN) ? undefined : offsetIn(line);
   }
@@ -94,8 +94,8 @@ export class OffsetCheckpoint {
   forget(name: string): void {
     this.discard(name);
     if (!this.#discarded.has(name)) return;
-    this.#forgotten++;
-    overtakeFileNow(this.#disk, this.#path, this.#encode());
+    this.#rewriteCount++;
+    replaceFileCancellingWrites(this.#disk, this.#path, this.#encode());
     this.#durableLines.clear();
     this.#discarded.clear();
   }
@@ -108,12 +108,12 @@ export class OffsetCheckpoint {
   /** Returns the checkpoint file's path if the file is damaged or lost. The next `write` then repairs it. */
   check(): string | undefined {
     // A matching CRC shows that the file is intact. That saves parsing one line per log.
-    const bytes = readHint(this.#disk, this.#path);
+    const bytes = readFileIfReadable(this.#disk, this.#path);
     if (bytes && isOurCheckpoint(bytes) && decodeCheckpoint(bytes)?.[0] !== undefined)
       return undefined;
     const lines = readLines(this.#disk, this.#path);
     const hasProofs = (): boolean =>
-      [...this.names()].some((name) => this.proof(name) !== undefined);
+      [...this.names()].some((name) => this.durableOffset(name) !== undefined);
     if (lines !== undefined && (lines.size > 0 || !hasProofs())) return undefined;
     this.#changed = true;
     return this.#path;
@@ -133,8 +133,8 @@ export class OffsetCheckpoint {
 
   async #write(): Promise<void> {
     if (!this.#changed) return;
-    const forgotten = this.#forgotten;
-    const isCurrent = (): boolean => this.#forgotten === forgotten;
+    const forgotten = this.#rewriteCount;
+    const isCurrent = (): boolean => this.#rewriteCount === forgotten;
     this.#changed = false;
     const changed = [...this.#durableLines.keys()].map((name) => ({
       name,
@@ -185,7 +185,7 @@ export function readOffsets(disk: Disk, path: string): StoredOffsets {
 /** The file's lines by partition name. Undefined if it is damaged or cannot be read. */
 function readLines(disk: Disk, path: string): Map<string, string> | undefined {
   const byName = new Map<string, string>();
-  const bytes = readHint(disk, path);
+  const bytes = readFileIfReadable(disk, path);
   if (bytes === undefined) return disk.exists(path) ? undefined : byName;
   const lines = decodeCheckpoint(bytes);
   const isOurs = isOurCheckpoint(bytes);

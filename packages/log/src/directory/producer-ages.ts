@@ -11,7 +11,7 @@ import type { Clock, Disk, Logger } from '@relevo/base/ports';
 import {
   decodeCheckpoint,
   encodeCheckpoint,
-  readHint,
+  readFileIfReadable,
   replaceFile,
 } from '../files/checkpoint-file.ts';
 import type { PartitionLog } from '../partition/partition-log.ts';
@@ -46,7 +46,9 @@ export class ProducerAges {
     this.#root = root;
     this.#path = `${root}/producer-ages`;
     this.#deps = deps;
-    const bytes = deps.disk.exists(this.#path) ? readHint(deps.disk, this.#path) : undefined;
+    const bytes = deps.disk.exists(this.#path)
+      ? readFileIfReadable(deps.disk, this.#path)
+      : undefined;
     for (const line of (bytes && decodeCheckpoint(bytes)) ?? []) {
       // The cast is safe, because the CRC was checked.
       const [name, saved] = JSON.parse(line) as [string, OffsetAge[]];
@@ -61,7 +63,7 @@ export class ProducerAges {
    */
   step(logs: ReadonlyMap<string, PartitionLog>, isStored: (name: string) => boolean): void {
     const { disk, clock, logger } = this.#deps;
-    const { forgotten, minAgeMs, usedBytes } = this.budget;
+    const { evictedCount: forgotten, minAgeMs, usedBytes } = this.budget;
     const nowMs = clock.monotonicMs();
     if (nowMs < this.#dueMs) return;
     if (usedBytes < STATE_BYTES_MIN && forgotten.idle + forgotten.overflow === 0) return;
@@ -70,7 +72,7 @@ export class ProducerAges {
       if (producers.history === undefined && producers.size < FEW_PRODUCERS) continue;
       producers.history ??= new ProducerHistory();
       producers.history.mark(logEndOffset, nowMs);
-      producers.history.thin(nowMs);
+      producers.history.downsample(nowMs);
       this.histories.set(name, producers.history);
     }
     const gone = [...this.histories.keys()].filter((name) => !logs.has(name) && !isStored(name));

@@ -79,7 +79,7 @@ async function replaceAndSync(
 
 /**
  * Like `replaceFileDurably`, but does all I/O off the event loop, if the disk supports that. Until
- * it resolves, do not rename the directory, and write to `path` only with `overtakeFileNow`.
+ * it resolves, do not rename the directory, and write to `path` only with `replaceFileCancellingWrites`.
  */
 export const replaceFileOffLoop = (
   disk: Disk,
@@ -91,7 +91,7 @@ export const replaceFileOffLoop = (
   replaceFileDurably(disk, path, bytes, isCurrent);
 
 /** Replaces a file durably and synchronously, and cancels any background write to the same path. */
-export function overtakeFileNow(disk: Disk, path: string, bytes: Uint8Array): void {
+export function replaceFileCancellingWrites(disk: Disk, path: string, bytes: Uint8Array): void {
   // Delete the temporary file of any background write to this path. Its pending rename then fails,
   // instead of replacing the new content with older content.
   if (disk.replaceOffLoop !== undefined) disk.remove(path + TEMPORARY_SUFFIX);
@@ -153,7 +153,7 @@ export function readFile(disk: Disk, path: string): Uint8Array | undefined {
  * Like `readFile`, but also returns undefined if the file cannot be read. For files that can be
  * rebuilt.
  */
-export function readHint(disk: Disk, path: string): Uint8Array | undefined {
+export function readFileIfReadable(disk: Disk, path: string): Uint8Array | undefined {
   try {
     return readFile(disk, path);
   } catch (error) {

@@ -4,7 +4,7 @@
  *
  *   1. The disk holds spare descriptors. After a failed open it gives one up, and tries again.
  *   2. Without spares, asynchronous work waits for a descriptor, as it would for a slow disk.
- *   3. Blocking work cannot wait. If it has several steps, it calls `assertSpares` first, and so is
+ *   3. Blocking work cannot wait. If it has several steps, it calls `assertSpareDescriptors` first, and so is
  *      refused before it has changed anything. Its caller tries again, as after a full disk.
  *
  * Only another process that takes each spare as it is given up can still interrupt a change. The log
@@ -14,7 +14,7 @@ import { messageOf } from '@relevo/base/errors';
 import type { DirectoryEntry, Disk, DiskFile, Logger, Timers } from '@relevo/base/ports';
 import { DiskError } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
-import { lacksDescriptors, noDescriptors } from './log-error.ts';
+import { lacksDescriptors, noDescriptorsError } from './log-error.ts';
 
 const SPARES = 16;
 /** A change of several steps begins only with this many spares. None has as many files open at once. */
@@ -29,25 +29,25 @@ export interface ReserveDeps {
   readonly logger: Logger;
 }
 
-/** Throws a LogError (`noDescriptors`) unless the next few opens are sure to succeed. */
-export function assertSpares(disk: Disk): void {
-  const shortage = disk instanceof ReservingDisk ? disk.shortage() : undefined;
-  if (shortage !== undefined) throw noDescriptors(shortage);
+/** Throws a LogError (`noDescriptorsError`) unless the next few opens are sure to succeed. */
+export function assertSpareDescriptors(disk: Disk): void {
+  const shortage = disk instanceof DescriptorReservingDisk ? disk.shortage() : undefined;
+  if (shortage !== undefined) throw noDescriptorsError(shortage);
 }
 
 /** Whether the next few opens are sure to succeed. For work that can be left to a later round. */
-export const hasSpares = (disk: Disk): boolean =>
-  !(disk instanceof ReservingDisk) || disk.shortage() === undefined;
+export const hasSpareDescriptors = (disk: Disk): boolean =>
+  !(disk instanceof DescriptorReservingDisk) || disk.shortage() === undefined;
 
 /** Runs `work` again for as long as it fails for lack of descriptors. It must be safe to repeat. */
 export const retryingOpens = <Result>(disk: Disk, work: () => Promise<Result>): Promise<Result> =>
-  disk instanceof ReservingDisk ? disk.retryingOpens(work) : work();
+  disk instanceof DescriptorReservingDisk ? disk.retryingOpens(work) : work();
 
 /** Removes a directory and its contents, once there is a descriptor to list it with. */
 export const removeTreeRetrying = (disk: Disk, path: string): Promise<void> =>
   retryingOpens(disk, async () => disk.removeTree(path));
 
-export class ReservingDisk implements Disk {
+export class DescriptorReservingDisk implements Disk {
   readonly replaceOffLoop: Disk['replaceOffLoop'];
   readonly #disk: Disk;
   readonly #deps: ReserveDeps;

@@ -10,9 +10,9 @@
 import type { DirectoryEntry, Disk } from '@relevo/base/ports';
 import { META_PROPERTIES_FILE } from './file-names.ts';
 import {
-  digestDirectory,
-  hasDigest,
-  isDeviceName,
+  hashedDirectoryName,
+  isHashedDirectoryName,
+  isWindowsDeviceName,
   partitionDirectory,
 } from './partition-directory.ts';
 
@@ -42,7 +42,7 @@ export class DirectoryNames {
     const usual = partitionDirectory(topic, partition);
     if (this.#taken.has(usual)) return usual;
     if (!this.#hasDigests && this.#isPortable(usual)) return usual;
-    const other = digestDirectory(topic, partition);
+    const other = hashedDirectoryName(topic, partition);
     if (this.#taken.has(other)) return other;
     return this.#isPortable(usual) || (!this.#ignoresCase && this.#isUsualNeeded()) ? usual : other;
   }
@@ -83,14 +83,14 @@ export class DirectoryNames {
 
   #isPortable(directory: string): boolean {
     const key = directory.toLowerCase();
-    return !this.#taken.has(key) && !this.#withCapitals.has(key) && !isDeviceName(directory);
+    return !this.#taken.has(key) && !this.#withCapitals.has(key) && !isWindowsDeviceName(directory);
   }
 
   #take(directory: string): void {
     if (this.#taken.has(directory)) return;
     this.#taken.add(directory);
     this.#count(directory, 1);
-    this.#hasDigests ||= hasDigest(directory);
+    this.#hasDigests ||= isHashedDirectoryName(directory);
   }
 
   #count(directory: string, step: 1 | -1): void {

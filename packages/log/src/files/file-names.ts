@@ -81,7 +81,7 @@ export function parseOffsetFileName(
 }
 
 /** The offsets in the names of the files with this suffix, ascending. */
-export function offsetsOf(disk: Disk, directory: string, suffix: string): Offset[] {
+export function fileOffsetsOf(disk: Disk, directory: string, suffix: string): Offset[] {
   const offsets: Offset[] = [];
   for (const { name } of disk.list(directory)) {
     const parsed = parseOffsetFileName(name);

@@ -104,7 +104,7 @@ export class FreeSpace implements Fullness {
   }
 
   /** Whether this many bytes may be appended. If true, they count as used. */
-  take(bytes: number, usesReserve = false): boolean {
+  tryReserve(bytes: number, usesReserve = false): boolean {
     if (bytes > this.#allowanceBytes) {
       const spare = this.#tryMeasure();
       // Free space is unknown: the write itself will show the error.
@@ -113,7 +113,7 @@ export class FreeSpace implements Fullness {
         // Only the disk's reserve is left, so measure the free space again for every append.
         this.#allowanceBytes = 0;
         if (usesReserve && bytes <= spare + USABLE_SHARE * this.reserveBytes) return true;
-        this.exhausted(bytes);
+        this.reportNoSpace(bytes);
         return false;
       }
       this.#allowanceBytes = Math.max(bytes, Math.floor(spare / 2));
@@ -131,7 +131,7 @@ export class FreeSpace implements Fullness {
   }
 
   /** Reports a write of that size that was rejected or failed because the disk is full. */
-  exhausted(bytes: number): void {
+  reportNoSpace(bytes: number): void {
     this.#allowanceBytes = 0;
     this.#hasRefused = true;
     this.#begin(bytes);

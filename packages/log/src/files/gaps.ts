@@ -25,11 +25,11 @@
  */
 import type { Offset } from '@relevo/base/ids';
 import type { Disk } from '@relevo/base/ports';
-import { decodeCheckpoint, encodeCheckpoint, readHint } from './checkpoint-file.ts';
+import { decodeCheckpoint, encodeCheckpoint, readFileIfReadable } from './checkpoint-file.ts';
 import { COMPACTION_FILE } from './file-names.ts';
 
-/** The value of `Gaps.below` if `compaction-checkpoint` is damaged: gaps are allowed anywhere. */
-export const ANYWHERE: Offset = Number.MAX_SAFE_INTEGER as Offset;
+/** The value of `CompactionGaps.below` if `compaction-checkpoint` is damaged: gaps are allowed anywhere. */
+export const GAPS_ANYWHERE: Offset = Number.MAX_SAFE_INTEGER as Offset;
 
 /**
  * The offsets below which compaction may have removed batches, markers and tombstones from a log.
@@ -50,7 +50,7 @@ export const higherLimits = (one: GapLimits, other: Partial<GapLimits>): GapLimi
  * Where compaction may have left gaps in a log's offsets. There is one per log, shared by
  * everything that reads its batches.
  */
-export class Gaps implements GapLimits {
+export class CompactionGaps implements GapLimits {
   #below: Offset;
   /**
    * The `gaps below` offset as read from `compaction-checkpoint`: compaction may have removed
@@ -66,7 +66,7 @@ export class Gaps implements GapLimits {
 
   constructor(state: Partial<GapLimits & { compactedTo: number }> = {}) {
     this.#below = (state.below ?? 0) as Offset;
-    this.statedBelow = this.#below === ANYWHERE ? 0 : this.#below;
+    this.statedBelow = this.#below === GAPS_ANYWHERE ? 0 : this.#below;
     this.compactedTo = (state.compactedTo ?? 0) as Offset;
     this.markersRemovedBelow = (state.markersRemovedBelow ?? 0) as Offset;
     this.tombstonesRemovedBelow = (state.tombstonesRemovedBelow ?? 0) as Offset;
@@ -125,20 +125,20 @@ export const encodeGaps = (limits: GapLimits, compactedTo: Offset): Uint8Array =
  * Reads a log's `compaction-checkpoint`, which says where compaction may have left offset gaps. If
  * the file is damaged, the result allows gaps at any offset.
  */
-export function readGaps(disk: Disk, directory: string): Gaps {
+export function readGaps(disk: Disk, directory: string): CompactionGaps {
   const path = `${directory}/${COMPACTION_FILE}`;
-  if (!disk.exists(path)) return new Gaps();
-  const lines = decodeCheckpoint(readHint(disk, path) ?? new Uint8Array(0)) ?? [];
+  if (!disk.exists(path)) return new CompactionGaps();
+  const lines = decodeCheckpoint(readFileIfReadable(disk, path) ?? new Uint8Array(0)) ?? [];
   const numberIn = (line: number, name: string): number | undefined => {
     const digits = new RegExp(`^${name} (\\d+)$`).exec(lines[line] ?? '')?.[1];
     return digits === undefined ? undefined : Number(digits);
   };
   const below = numberIn(0, 'gaps below');
   if (below === undefined) {
-    const removed = { markersRemovedBelow: ANYWHERE, tombstonesRemovedBelow: ANYWHERE };
-    return new Gaps({ below: ANYWHERE, ...removed });
+    const removed = { markersRemovedBelow: GAPS_ANYWHERE, tombstonesRemovedBelow: GAPS_ANYWHERE };
+    return new CompactionGaps({ below: GAPS_ANYWHERE, ...removed });
   }
-  return new Gaps({
+  return new CompactionGaps({
     below,
     compactedTo: numberIn(1, 'compacted to') ?? 0,
     markersRemovedBelow: numberIn(2, 'markers removed below') ?? 0,

@@ -101,18 +101,20 @@ export const isShortage = (thrown: unknown): boolean =>
   thrown instanceof LogError && (thrown.kind === 'diskFull' || thrown.kind === 'noDescriptors');
 
 /** The kind of LogError for a log that could not be opened. */
-export function kindOf(cause: DiskError): LogErrorKind {
+export function openErrorKindOf(cause: DiskError): LogErrorKind {
   if (cause.lacksDescriptors) return 'noDescriptors';
   return cause.code === 'FULL' ? 'diskFull' : 'offline';
 }
 
-export const cannotOpen = (directory: string, cause: DiskError): LogError =>
-  new LogError(kindOf(cause), `cannot open the log in ${directory}: ${cause.message}`, { cause });
+export const cannotOpenError = (directory: string, cause: DiskError): LogError =>
+  new LogError(openErrorKindOf(cause), `cannot open the log in ${directory}: ${cause.message}`, {
+    cause,
+  });
 
 /** The error for an open that failed without any effect and can be retried. */
-export const noDescriptors = (cause: unknown): LogError =>
+export const noDescriptorsError = (cause: unknown): LogError =>
   new LogError('noDescriptors', `${messageOf(cause)}: try again`, { cause });
 
 /** The `diskFull` error for a write that failed without any effect and can be retried. */
-export const noRoomFor = (path: string, cause: unknown): LogError =>
+export const diskFullError = (path: string, cause: unknown): LogError =>
   new LogError('diskFull', `no room for ${path}: ${messageOf(cause)}`, { cause });

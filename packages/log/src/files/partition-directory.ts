@@ -36,11 +36,11 @@ const DEVICE = /^(con|prn|aux|nul|com\d|lpt\d)\./i;
 /**
  * Whether the topic's name is short enough to appear in full in its partitions' directory names.
  */
-export const isOrdinaryTopic = (topic: string): boolean => topic.length <= ORDINARY_TOPIC_MAX;
+export const fitsDirectoryName = (topic: string): boolean => topic.length <= ORDINARY_TOPIC_MAX;
 
 /** Returns a directory name such as `orders-3`. A very long topic name is shortened, and its hash is added. */
 export function partitionDirectory(topic: string, partition: number): string {
-  if (isOrdinaryTopic(topic)) return partitionName(topic, partition);
+  if (fitsDirectoryName(topic)) return partitionName(topic, partition);
   return `${topic.slice(0, BEGINNING_CHARS)}${SEPARATOR}${digestOf(topic)}-${partition}`;
 }
 
@@ -48,21 +48,21 @@ export function partitionDirectory(topic: string, partition: number): string {
  * Builds a directory name that contains a hash of the topic name. It is used if `TOPIC-N` is too
  * long, differs from another directory only in case, or is a device name on Windows.
  */
-export function digestDirectory(topic: string, partition: number): string {
-  const beginning = `${isDeviceName(topic) ? '_' : ''}${topic.slice(0, BEGINNING_CHARS)}`;
+export function hashedDirectoryName(topic: string, partition: number): string {
+  const beginning = `${isWindowsDeviceName(topic) ? '_' : ''}${topic.slice(0, BEGINNING_CHARS)}`;
   return `${beginning}${SEPARATOR}${digestOf(topic)}-${partition}`;
 }
 
 /** Whether the directory name contains a hash of the topic name, as in `orders~SHA256-3`. */
-export const hasDigest = (directory: string): boolean => LONG_NAME.test(directory);
+export const isHashedDirectoryName = (directory: string): boolean => LONG_NAME.test(directory);
 
 const digestOf = (topic: string): string => sha256Hex(utf8Encode(topic));
 
 /** Whether Windows takes the name for a device: `nul.1-0` is the device `nul` with an extension. */
-export const isDeviceName = (name: string): boolean => DEVICE.test(name);
+export const isWindowsDeviceName = (name: string): boolean => DEVICE.test(name);
 
 /** Returns the topic name if it must be stored in `partition.metadata`, because the directory name is hashed. */
-export const statedTopic = (directory: string, topic: string): string | undefined =>
+export const topicNameToStore = (directory: string, topic: string): string | undefined =>
   directory.includes(SEPARATOR) ? topic : undefined;
 
 /** The name of the directory while it is deleted. */
@@ -102,7 +102,7 @@ export interface PartitionDirectory {
 }
 
 /** A partition directory on disk for which the broker has no open log. */
-export interface Leftover {
+export interface LeftoverDirectory {
   /** The name of the directory, not its path. */
   readonly directory: string;
   /** The log's topic id; undefined if unknown. */
@@ -131,7 +131,7 @@ export function identifyPartition(
   const parsed = parsePartitionName(directory);
   const long = LONG_NAME.exec(directory);
   if (parsed === undefined && long === null) return undefined;
-  const { topicId, topic: stated } = metadataIn(disk, `${root}/${directory}`);
+  const { topicId, topic: stated } = readDirectoryMetadata(disk, `${root}/${directory}`);
   if (parsed !== undefined) return { name: directory, directory, ...parsed, topicId };
   if (long === null) return undefined;
   const partition = Number(long[3]);
@@ -146,7 +146,7 @@ export function identifyPartition(
  * Reads a directory's `partition.metadata`. Read errors count as missing metadata here. They are
  * reported when the log is opened.
  */
-export function metadataIn(disk: Disk, directory: string): PartitionMetadata {
+export function readDirectoryMetadata(disk: Disk, directory: string): PartitionMetadata {
   try {
     return readMetadata(disk, directory);
   } catch (error) {

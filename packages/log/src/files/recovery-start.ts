@@ -20,7 +20,7 @@ import type { Crc32c, Disk, Logger } from '@relevo/base/ports';
 import { overwrite } from './checkpoint-file.ts';
 import { RECOVERY_SUFFIX, TEMPORARY_SUFFIX, offsetFileName } from './file-names.ts';
 import type { EpochEntry } from './leader-epoch-cache.ts';
-import { PAUSE, readHintSteps } from './steps.ts';
+import { YIELD_STEP, readHintSteps } from './steps.ts';
 import type { Steps } from './steps.ts';
 
 const VERSION = 1;
@@ -190,7 +190,7 @@ export class RecoveryStarts {
     for (const at of this.#offsets.filter((each) => each <= recoveryPoint).toReversed()) {
       const bytes = yield* readHintSteps(disk, this.#path(at));
       const start = bytes === undefined ? undefined : decodeRecoveryStart(at, bytes, crc32c);
-      yield PAUSE;
+      yield YIELD_STEP;
       if (start !== undefined) return start;
       logger.warn('ignored a damaged .recovery file', { path: this.#path(at) });
     }

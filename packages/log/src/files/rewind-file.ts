@@ -8,7 +8,7 @@
  *     filler 0 0 …    the bytes of the empty batch that must follow the truncation
  */
 import type { Disk } from '@relevo/base/ports';
-import { decodeCheckpoint, encodeCheckpoint, readHint } from './checkpoint-file.ts';
+import { decodeCheckpoint, encodeCheckpoint, readFileIfReadable } from './checkpoint-file.ts';
 import { REWIND_FILE } from './file-names.ts';
 
 export interface RewindProgress {
@@ -28,7 +28,7 @@ export const encodeRewind = ({ obeyedEpoch, isEmptying, filler }: RewindProgress
 
 /** Reads the file that tracks deliberate removals of committed records. A damaged file is treated as empty. */
 export function readRewind(disk: Disk, directory: string): RewindProgress {
-  const bytes = readHint(disk, `${directory}/${REWIND_FILE}`);
+  const bytes = readFileIfReadable(disk, `${directory}/${REWIND_FILE}`);
   const lines = ((bytes && decodeCheckpoint(bytes)) ?? []).map((line) => line.split(' '));
   const fields = new Map(lines.map(([name, ...values]) => [name, values.map(Number)]));
   const filler = fields.get('filler');

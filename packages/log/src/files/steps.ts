@@ -16,7 +16,7 @@ export interface Step {
 export type Steps<Result> = Generator<Step, Result, void>;
 
 /** Decides when long work must yield to the event loop. */
-export interface Pace {
+export interface YieldPolicy {
   /**
    * Returns a promise to await if the work must pause now, and otherwise undefined. Throws or
    * rejects to abort the work.
@@ -25,7 +25,7 @@ export interface Pace {
 }
 
 /** Never pauses to let the event loop run. Use it for short tasks. */
-export const NO_PACE: Pace = { yieldIfDue: () => undefined };
+export const NEVER_YIELD: YieldPolicy = { yieldIfDue: () => undefined };
 
 /** Runs all steps, blocking. */
 export function runNow<Result>(steps: Steps<Result>): Result {
@@ -36,7 +36,10 @@ export function runNow<Result>(steps: Steps<Result>): Result {
 }
 
 /** Runs the steps asynchronously and calls `pace` between them. */
-export async function runInSlices<Result>(steps: Steps<Result>, pace: Pace): Promise<Result> {
+export async function runInSlices<Result>(
+  steps: Steps<Result>,
+  pace: YieldPolicy,
+): Promise<Result> {
   let next = steps.next();
   while (next.done !== true) {
     let failure: { readonly error: unknown } | undefined;
@@ -53,7 +56,11 @@ export async function runInSlices<Result>(steps: Steps<Result>, pace: Pace): Pro
 }
 
 /** A step that does nothing, so that long computations can yield to the event loop. */
-export const PAUSE: Step = { isShort: true, now: () => undefined, later: () => Promise.resolve() };
+export const YIELD_STEP: Step = {
+  isShort: true,
+  now: () => undefined,
+  later: () => Promise.resolve(),
+};
 
 /** Up to this size, a synchronous read costs less than handing the read to the thread pool. */
 export const SHORT_READ_BYTES = 16_384;

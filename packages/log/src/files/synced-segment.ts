@@ -29,12 +29,12 @@ export class SyncedSegment {
   }
 
   /** The log must reach at least this offset, according to its marker file `N.synced`; 0 without one. */
-  get needs(): number {
+  get requiredEndOffset(): number {
     return this.#offset === undefined ? 0 : this.#offset + 1;
   }
 
   /** Creates the empty file `<base>.synced`, as evidence that this segment exists and earlier ones are synced. */
-  reached(base: Offset): void {
+  markSynced(base: Offset): void {
     const before = this.#offset;
     if (before !== undefined && before >= base) return;
     try {

@@ -129,7 +129,7 @@ export class EntryWriter {
 }
 
 /** A byte range of a journal file without a valid entry: torn by a power cut, or damaged. */
-export interface BadPlace {
+export interface InvalidRange {
   readonly isTorn: boolean;
   /**
    * Identifies the log whose journal entry was in this invalid byte range: the `crc32c` of its key
@@ -142,7 +142,7 @@ export interface BadPlace {
 
 export interface EntryVisitor {
   entry(key: LogKey, entry: Entry): void;
-  bad(place: BadPlace): void;
+  bad(place: InvalidRange): void;
 }
 
 /** Reads a journal file. The entries are views of it. */
@@ -177,7 +177,7 @@ export function intactBytes(piece: Uint8Array, crc32c: Crc32c): number {
 }
 
 /** Reads the length field of the journal entry at the start of `piece`, without validating it. */
-export const statedBytes = (piece: Uint8Array): number => uint32At(piece, LENGTH_AT);
+export const declaredEntryBytes = (piece: Uint8Array): number => uint32At(piece, LENGTH_AT);
 
 interface FoundEntry {
   readonly key: string;

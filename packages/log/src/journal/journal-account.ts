@@ -15,7 +15,7 @@ import type { AppendEnd, FoundLog } from './journal-reader.ts';
 import type { EntriesEnd } from './journal-round.ts';
 
 /** The journal's bookkeeping for all logs. A `JournalAccount` tracks the journal entries of one log. */
-export interface Accounts {
+export interface JournalAccounts {
   /** The journal state of each log that has entries to replay after a restart, by partition name. */
   readonly byName: Map<string, JournalAccount>;
   /** The logs that are checked for idleness every second. An idle log gets its own files synced. */
@@ -30,9 +30,9 @@ export class JournalAccount {
    * The buffered appends that could not be written when the log was closed. They are replayed when
    * it is opened again.
    */
-  leftOver: Entry | undefined;
+  unwrittenAppends: Entry | undefined;
   readonly #files: JournalFiles;
-  readonly #accounts: Accounts;
+  readonly #accounts: JournalAccounts;
   #key: EncodedKey | undefined;
   /** The number of the oldest journal file with records that this log has not synced to its own files yet. */
   #neededFrom = Infinity;
@@ -46,7 +46,7 @@ export class JournalAccount {
    */
   #unsynced: EntriesEnd[] = [];
 
-  constructor(log: LogKey, files: JournalFiles, accounts: Accounts) {
+  constructor(log: LogKey, files: JournalFiles, accounts: JournalAccounts) {
     this.log = log;
     this.#files = files;
     this.#accounts = accounts;

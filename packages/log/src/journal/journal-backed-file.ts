@@ -64,7 +64,7 @@ export class JournalBackedFile implements DiskFile {
   #bytes: Uint8Array;
   #size = 0;
   /** Counts truncations, to detect one while the file is copied. */
-  #cuts = 0;
+  #truncations = 0;
   #real: DiskFile | undefined;
 
   /** Creates an in-memory segment file. Its initial `content` must already be in the journal, and is not copied. */
@@ -84,8 +84,8 @@ export class JournalBackedFile implements DiskFile {
   get hasOwnFile(): boolean {
     return this.#real !== undefined;
   }
-  get cuts(): number {
-    return this.#cuts;
+  get truncations(): number {
+    return this.#truncations;
   }
 
   /** A copy of the content. */
@@ -161,7 +161,7 @@ export class JournalBackedFile implements DiskFile {
     if (size === this.#size) return;
     this.#account.write(this.#bytes.subarray(0, size), NOTHING);
     this.#resize(size);
-    this.#cuts++;
+    this.#truncations++;
   }
 
   close(): void {

@@ -9,7 +9,7 @@ import type { DirectoryNames } from '../files/directory-names.ts';
 import { LOG_SUFFIX, offsetFileName, parsePartitionName } from '../files/file-names.ts';
 import { readTopicId } from '../files/partition-metadata.ts';
 import { encodeKey, scanEntries } from './entries.ts';
-import type { BadPlace, Entry, LogKey } from './entries.ts';
+import type { InvalidRange, Entry, LogKey } from './entries.ts';
 import { isUnreadable } from '../files/log-error.ts';
 
 const FILE_NAME = /^(?:journal|young-logs)\.([1-9]\d{0,14})$/;
@@ -149,7 +149,7 @@ export class JournalReader {
       entry: (key, entry) => this.#entry(key, entry, number),
       bad: (place) => {
         this.#bad(place, path);
-        this.#remains(place, number);
+        this.#handleCorruptEntry(place, number);
       },
     });
   }
@@ -162,7 +162,7 @@ export class JournalReader {
     const log = this.logs.get(key.name);
     if (log?.topicId === key.topicId && log.isJournalBacked) return log.mayLack;
     if (log?.topicId === key.topicId && log.mayLack) return true;
-    return this.#mayBeHit(key);
+    return this.#mayBeAffected(key);
   }
 
   /** Whether entries are missing for another reason than a power cut. */
@@ -175,7 +175,7 @@ export class JournalReader {
     if (log?.isJournalBacked === false) log.isDamaged = false;
   }
 
-  #mayBeHit(key: LogKey): boolean {
+  #mayBeAffected(key: LogKey): boolean {
     const damaged = this.#damaged;
     return damaged.size > 0 && (damaged.has(undefined) || damaged.has(encodeKey(key).crc));
   }
@@ -219,7 +219,7 @@ export class JournalReader {
     if (
       segment !== undefined &&
       !this.#isTorn &&
-      this.#mayBeHit(key) &&
+      this.#mayBeAffected(key) &&
       (last?.segment !== segment || endOf(last) < position)
     )
       log.gaps.push({ segment, end: position });
@@ -236,7 +236,7 @@ export class JournalReader {
    * 200 of a segment, this adds an empty entry at byte 200. Lost records are detected as a gap
    * before an entry, so the loss of a log's last entry would otherwise go unnoticed.
    */
-  #remains({ isTorn, remains }: BadPlace, file: number): void {
+  #handleCorruptEntry({ isTorn, remains }: InvalidRange, file: number): void {
     if (isTorn || remains === undefined) return;
     const { log: key, entry } = remains;
     const { kind, segment = -1 } = entry;
@@ -249,14 +249,14 @@ export class JournalReader {
       return;
     const known = this.logs.get(key.name);
     const last = known?.entries.at(-1);
-    const isSameLog = (known?.topicId ?? key.topicId) === key.topicId && this.#mayBeHit(key);
+    const isSameLog = (known?.topicId ?? key.topicId) === key.topicId && this.#mayBeAffected(key);
     const isLater =
       last === undefined || (segment - (last.segment ?? 0) || entry.position - endOf(last)) >= 0;
     if (isSameLog && isLater)
       this.#entry(key, { ...entry, position: endOf(entry), records: new Uint8Array(0) }, file);
   }
 
-  #bad({ isTorn, key }: BadPlace, path: string): void {
+  #bad({ isTorn, key }: InvalidRange, path: string): void {
     for (const log of this.logs.values()) {
       if (log.neededFrom === Infinity) continue;
       if (key !== undefined && encodeKey(log).crc !== key) continue;

@@ -9,12 +9,12 @@ import { LogError } from '../files/log-error.ts';
 import type { Steps } from '../files/steps.ts';
 import type { LogKey } from './entries.ts';
 import { JournalAccount } from './journal-account.ts';
-import type { Accounts } from './journal-account.ts';
+import type { JournalAccounts } from './journal-account.ts';
 import type { JournalFile } from './journal-file.ts';
 import { JournalFiles } from './journal-files.ts';
 import type { FoundLog, JournalReader, ReaderDeps } from './journal-reader.ts';
 import { completeSegments, recordsOf, replay } from './replay.ts';
-import { Tails } from './tails.ts';
+import { WriteBufferPool } from './tails.ts';
 import { JournalBackedFile, JournalBackedMemory } from './journal-backed-file.ts';
 
 /**
@@ -22,7 +22,7 @@ import { JournalBackedFile, JournalBackedMemory } from './journal-backed-file.ts
  * journal-backed logs, which are new logs that have no files of their own yet.
  */
 export const JOURNAL_BYTES: number = 32 * 2 ** 20;
-/** The memory limit for the buffered appends (`TailedFile`) of all logs together. */
+/** The memory limit for the buffered appends (`WriteBufferedFile`) of all logs together. */
 const TAILS_BYTES_MAX = 24 * 2 ** 20;
 
 export interface JournalDeps extends ReaderDeps {
@@ -33,9 +33,9 @@ export interface JournalDeps extends ReaderDeps {
 export class Journal {
   readonly files: JournalFiles;
   readonly journalBackedMemory: JournalBackedMemory;
-  readonly tails: Tails;
+  readonly writeBuffers: WriteBufferPool;
   readonly #deps: JournalDeps;
-  readonly #accounts: Accounts = { byName: new Map(), watched: new Set() };
+  readonly #accounts: JournalAccounts = { byName: new Map(), watched: new Set() };
   readonly #found: Map<string, FoundLog> = new Map();
 
   /**
@@ -50,7 +50,7 @@ export class Journal {
       neededFrom: () => this.#neededFrom(),
     });
     this.journalBackedMemory = new JournalBackedMemory(bytesMax, this.files);
-    this.tails = new Tails(Math.min(bytesMax, TAILS_BYTES_MAX));
+    this.writeBuffers = new WriteBufferPool(Math.min(bytesMax, TAILS_BYTES_MAX));
     for (const log of stored.logs.values()) {
       const { name, topic, partition, topicId } = log;
       this.accountOf({ name, topic, partition, topicId }).adopt(log);
@@ -150,9 +150,9 @@ export class Journal {
    */
   *replay(name: string): Steps<void> {
     const account = this.#accounts.byName.get(name);
-    if (account?.leftOver !== undefined) {
-      yield* completeSegments({ ...account.log, entries: [account.leftOver] }, this.#deps);
-      account.leftOver = undefined;
+    if (account?.unwrittenAppends !== undefined) {
+      yield* completeSegments({ ...account.log, entries: [account.unwrittenAppends] }, this.#deps);
+      account.unwrittenAppends = undefined;
     }
     const log = this.#found.get(name);
     if (log === undefined) return;
@@ -181,7 +181,7 @@ export class Journal {
   *salvage(name: string): Steps<void> {
     const account = this.#accounts.byName.get(name);
     if (account === undefined) return;
-    const { log, leftOver } = account;
+    const { log, unwrittenAppends: leftOver } = account;
     const entries = leftOver === undefined ? (this.#found.get(name)?.entries ?? []) : [leftOver];
     try {
       yield* completeSegments({ ...log, entries }, this.#deps);
@@ -201,7 +201,7 @@ export class Journal {
     const account = this.#accounts.byName.get(name);
     if (account === undefined || (topicId ?? account.log.topicId) !== account.log.topicId) return;
     this.#found.delete(name);
-    account.leftOver = undefined;
+    account.unwrittenAppends = undefined;
     await account.release();
   }
 

@@ -12,9 +12,9 @@ import {
   TEMPORARY_SUFFIX,
   offsetFileName,
 } from '../files/file-names.ts';
-import { statedTopic } from '../files/partition-directory.ts';
+import { topicNameToStore } from '../files/partition-directory.ts';
 import { encodeMetadata, readTopicId } from '../files/partition-metadata.ts';
-import { PAUSE, syncDirectoryStep, syncFileStep, syncStep } from '../files/steps.ts';
+import { YIELD_STEP, syncDirectoryStep, syncFileStep, syncStep } from '../files/steps.ts';
 import type { Steps } from '../files/steps.ts';
 import type { Entry, LogKey } from './entries.ts';
 import { endOf } from './journal-reader.ts';
@@ -48,7 +48,7 @@ function* makeDirectory(log: FoundLog, { disk, root, names }: Target): Steps<voi
     disk.removeTree(aside);
     try {
       disk.makeDirectory(aside);
-      writeFile(disk, metadata, encodeMetadata(log.topicId, statedTopic(name, log.topic)));
+      writeFile(disk, metadata, encodeMetadata(log.topicId, topicNameToStore(name, log.topic)));
       writeFile(disk, segment, recordsOf(log.entries));
       yield syncFileStep(disk, metadata);
       yield syncFileStep(disk, segment);
@@ -83,7 +83,7 @@ export function* completeSegments(
         log.entries.filter(({ segment, records }) => segment === base && records.length > 0),
       )) {
         fillIn(file, run);
-        yield PAUSE;
+        yield YIELD_STEP;
       }
       yield syncStep(file);
     } finally {

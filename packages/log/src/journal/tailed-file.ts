@@ -7,25 +7,25 @@
 import { assert } from '@relevo/base/assert';
 import type { DiskFile } from '@relevo/base/ports';
 import { writeOffLoop } from '../files/checkpoint-file.ts';
-import type { Tail, Tails } from './tails.ts';
+import type { WriteBuffer, WriteBufferPool } from './tails.ts';
 
 const TAIL_BYTES_MAX = 256 * 2 ** 10;
 const NOTHING = new Uint8Array(0);
 
-/** The log whose appends a `TailedFile` buffers in memory. */
-export interface TailOwner {
-  readonly tails: Tails;
+/** The log whose appends a `WriteBufferedFile` buffers in memory. */
+export interface WriteBufferOwner {
+  readonly tails: WriteBufferPool;
   /** Tells the log to write its buffered appends to the file now. The log must handle any write error itself. */
   expired(): void;
   /** Called if the file is closed with buffered records that could not be written. */
   leftOver(position: number, records: Uint8Array): void;
 }
 
-export class TailedFile implements DiskFile, Tail {
+export class WriteBufferedFile implements DiskFile, WriteBuffer {
   readonly path: string;
   ageSteps = 0;
   readonly #file: DiskFile;
-  readonly #owner: TailOwner;
+  readonly #owner: WriteBufferOwner;
   #buffer: Uint8Array = NOTHING;
   /**
    * The file position of the buffered appends, which are the first `#length` bytes of `#buffer`.
@@ -33,19 +33,19 @@ export class TailedFile implements DiskFile, Tail {
   #from = 0;
   #length = 0;
 
-  constructor(file: DiskFile, owner: TailOwner) {
+  constructor(file: DiskFile, owner: WriteBufferOwner) {
     this.path = file.path;
     this.#file = file;
     this.#owner = owner;
   }
 
-  get hasTail(): boolean {
+  get hasBufferedAppends(): boolean {
     return this.#length > 0;
   }
 
   /** Buffers an append in memory. If the buffer cannot grow enough, writes to the file instead. */
-  collect(bytes: Uint8Array, position: number): void {
-    if (!this.#makeRoom(this.#length + bytes.length)) this.writeTail();
+  bufferAppend(bytes: Uint8Array, position: number): void {
+    if (!this.#makeRoom(this.#length + bytes.length)) this.writeBuffered();
     if (!this.#makeRoom(bytes.length)) return this.#file.write(bytes, position);
     if (this.#length === 0) this.#from = position;
     assert(position === this.#from + this.#length, 'a tail has no gaps');
@@ -54,7 +54,7 @@ export class TailedFile implements DiskFile, Tail {
     this.#file.willAppend?.(bytes);
   }
 
-  writeTail(): void {
+  writeBuffered(): void {
     if (this.#length === 0) return;
     const tail = this.#buffer.subarray(0, this.#length);
     this.#file.write(tail, this.#from);
@@ -63,21 +63,24 @@ export class TailedFile implements DiskFile, Tail {
   }
 
   /** Writes the buffered appends asynchronously and frees the buffer. Do not append or truncate until it resolves. */
-  async writeTailOffLoop(): Promise<void> {
+  async writeBufferedOffLoop(): Promise<void> {
     const length = this.#length;
     if (length === 0) return;
     await writeOffLoop(this.#file, this.#buffer.subarray(0, length), this.#from);
-    assert(this.#length === length || !this.hasTail, 'a tail does not change while it is written');
+    assert(
+      this.#length === length || !this.hasBufferedAppends,
+      'a tail does not change while it is written',
+    );
     this.#free();
   }
 
   expire(): void {
-    if (this.hasTail) this.#owner.expired();
-    if (!this.hasTail) this.#free();
+    if (this.hasBufferedAppends) this.#owner.expired();
+    if (!this.hasBufferedAppends) this.#free();
   }
 
   size(): number {
-    return this.hasTail ? this.#from + this.#length : this.#file.size();
+    return this.hasBufferedAppends ? this.#from + this.#length : this.#file.size();
   }
 
   setModifiedMs(wallMs: number): void {
@@ -85,7 +88,7 @@ export class TailedFile implements DiskFile, Tail {
   }
 
   write(bytes: Uint8Array, position: number): void {
-    this.writeTail();
+    this.writeBuffered();
     this.#file.write(bytes, position);
   }
 
@@ -93,7 +96,9 @@ export class TailedFile implements DiskFile, Tail {
     const stored = this.#storedOf(position, into.length);
     if (stored === into.length) return this.#file.readSync(into, position);
     const read = stored === 0 ? 0 : this.#file.readSync(into.subarray(0, stored), position);
-    return read < stored ? read : stored + this.#copyTail(into.subarray(stored), position + stored);
+    return read < stored
+      ? read
+      : stored + this.#copyBuffered(into.subarray(stored), position + stored);
   }
 
   read(position: number, length: number, into?: Uint8Array): Promise<Uint8Array> {
@@ -102,7 +107,7 @@ export class TailedFile implements DiskFile, Tail {
     const bytes = into ?? new Uint8Array(length);
     // Copy the buffered appends before reading the file, because their buffer may be reused during
     // the read.
-    const end = stored + this.#copyTail(bytes.subarray(stored), position + stored);
+    const end = stored + this.#copyBuffered(bytes.subarray(stored), position + stored);
     if (stored === 0) return Promise.resolve(bytes.subarray(0, end));
     return this.#file.read(position, stored, bytes.subarray(0, stored)).then((read) => {
       if (read.buffer !== bytes.buffer) bytes.set(read);
@@ -111,12 +116,12 @@ export class TailedFile implements DiskFile, Tail {
   }
 
   async datasync(): Promise<void> {
-    this.writeTail();
+    this.writeBuffered();
     await this.#file.datasync();
   }
 
   datasyncNow(): void {
-    this.writeTail();
+    this.writeBuffered();
     this.#file.datasyncNow();
   }
 
@@ -129,17 +134,18 @@ export class TailedFile implements DiskFile, Tail {
 
   close(): void {
     this.expire();
-    if (this.hasTail) this.#owner.leftOver(this.#from, this.#buffer.slice(0, this.#length));
+    if (this.hasBufferedAppends)
+      this.#owner.leftOver(this.#from, this.#buffer.slice(0, this.#length));
     this.#free();
     this.#file.close();
   }
 
   /** How many bytes of this range must be read from the file, because they precede the append buffer. */
   #storedOf(position: number, length: number): number {
-    return this.hasTail ? Math.max(0, Math.min(length, this.#from - position)) : length;
+    return this.hasBufferedAppends ? Math.max(0, Math.min(length, this.#from - position)) : length;
   }
 
-  #copyTail(into: Uint8Array, position: number): number {
+  #copyBuffered(into: Uint8Array, position: number): number {
     const start = position - this.#from;
     const found = this.#buffer.subarray(start, Math.min(this.#length, start + into.length));
     into.set(found);

@@ -2,12 +2,12 @@
  * Manages the appends that the logs of a data directory buffer in memory (their "tails"): limits
  * their total size, and decides when they are written to the segment files.
  */
-import type { Pace } from '../files/steps.ts';
+import type { YieldPolicy } from '../files/steps.ts';
 
 /** Appends that are buffered in memory are written to their segment file after about this many seconds. */
 const AGE_STEPS_MAX = 4;
 
-export interface Tail {
+export interface WriteBuffer {
   /** Roughly how many seconds ago this log's append buffer was last written to its segment file. */
   ageSteps: number;
   /**
@@ -16,10 +16,10 @@ export interface Tail {
   expire(): void;
 }
 
-export class Tails {
+export class WriteBufferPool {
   /** The disk space that the buffered appends of all logs will need. */
   unwrittenBytes = 0;
-  readonly #reserved: Map<Tail, number> = new Map();
+  readonly #reserved: Map<WriteBuffer, number> = new Map();
   #spareBytes: number;
 
   constructor(bytesMax: number) {
@@ -30,7 +30,7 @@ export class Tails {
    * Raises the memory reserved for one log's buffered appends to `bytes`. Returns false if the
    * budget that all logs share has no room.
    */
-  reserve(tail: Tail, bytes: number): boolean {
+  reserve(tail: WriteBuffer, bytes: number): boolean {
     const more = bytes - (this.#reserved.get(tail) ?? 0);
     if (more > this.#spareBytes) return false;
     this.#spareBytes -= more;
@@ -38,7 +38,7 @@ export class Tails {
     return true;
   }
 
-  free(tail: Tail): void {
+  free(tail: WriteBuffer): void {
     this.#spareBytes += this.#reserved.get(tail) ?? 0;
     this.#reserved.delete(tail);
   }
@@ -47,8 +47,8 @@ export class Tails {
    * Call it every second. Writes out the append buffers that are a few seconds old, or all if the
    * disk is nearly full.
    */
-  async step(isSpaceLow: boolean, pace?: Pace): Promise<void> {
-    const isDue = (tail: Tail): boolean => ++tail.ageSteps >= AGE_STEPS_MAX || isSpaceLow;
+  async step(isSpaceLow: boolean, pace?: YieldPolicy): Promise<void> {
+    const isDue = (tail: WriteBuffer): boolean => ++tail.ageSteps >= AGE_STEPS_MAX || isSpaceLow;
     for (const tail of [...this.#reserved.keys()].filter(isDue)) {
       tail.expire();
       const pause = pace?.yieldIfDue();

@@ -5,11 +5,15 @@
  * log has only one segment, the file may be missing or outdated.
  */
 import type { Disk } from '@relevo/base/ports';
-import { decodeCheckpoint, readHint, replaceFileDurably } from '../files/checkpoint-file.ts';
+import {
+  decodeCheckpoint,
+  readFileIfReadable,
+  replaceFileDurably,
+} from '../files/checkpoint-file.ts';
 import { EPOCH_FILE } from '../files/file-names.ts';
 import { GroupCommit } from '../files/group-commit.ts';
 import type { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
-import { isDiskError, noRoomFor } from '../files/log-error.ts';
+import { isDiskError, diskFullError } from '../files/log-error.ts';
 import type { LogHealth } from '../segment/log-health.ts';
 
 export class EpochFile {
@@ -41,7 +45,7 @@ export class EpochFile {
 
   /** Writes the file again if it is damaged or lost, and returns true then. Rejects like `write`. */
   async repair(): Promise<boolean> {
-    const bytes = readHint(this.#disk, this.#path);
+    const bytes = readFileIfReadable(this.#disk, this.#path);
     const isFine =
       bytes === undefined ? this.#version === 0 : decodeCheckpoint(bytes) !== undefined;
     if (!isFine) await this.#commit.request();
@@ -53,7 +57,7 @@ export class EpochFile {
     try {
       await replaceFileDurably(this.#disk, this.#path, this.#epochs.encoded());
     } catch (error) {
-      if (isDiskError(error, 'FULL')) throw noRoomFor(this.#path, error);
+      if (isDiskError(error, 'FULL')) throw diskFullError(this.#path, error);
       throw this.#health.fail('could not write the leader epochs', error);
     }
     this.#version = version;

@@ -4,7 +4,7 @@ import type { BatchHeader } from '@relevo/record/batch-header';
 import { verifyCrc } from '@relevo/record/validate';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { Crc32c } from '@relevo/base/ports';
-import type { Gaps } from '../files/gaps.ts';
+import type { CompactionGaps } from '../files/gaps.ts';
 import { LogError } from '../files/log-error.ts';
 
 /**
@@ -19,7 +19,7 @@ export function checkFollowerBatches(
     readonly latestEpoch: LeaderEpoch;
     /** The leader's current epoch: no record can have a later one. */
     readonly leaderEpoch: LeaderEpoch;
-    readonly gaps: Gaps;
+    readonly gaps: CompactionGaps;
   },
   crc32c: Crc32c,
 ): BatchHeader[] {

@@ -11,7 +11,7 @@ import type { ClosingFiles, LogCheckpoint } from '../segment/log-types.ts';
 import { safeSnapshotOffset } from '../recovery/recovery.ts';
 import { runNow } from '../files/steps.ts';
 import type { LogView } from './log-parts.ts';
-import { hasSpares } from '../files/descriptor-reserve.ts';
+import { hasSpareDescriptors } from '../files/descriptor-reserve.ts';
 
 const ZERO = 0 as Offset;
 /**
@@ -57,7 +57,7 @@ export class LogCheckpoints {
     // since then are not synced, and their epochs are not in the epoch file.
     if (generation !== this.#log.generation) return;
     recoveryPoint.raise(Math.min(upTo, durability.end) as Offset);
-    if (this.#isStartDue() && hasSpares(this.#log.disk)) await this.#writeStart();
+    if (this.#isStartDue() && hasSpareDescriptors(this.#log.disk)) await this.#writeStart();
   }
 
   noteHighWatermark(highWatermark: Offset): void {
@@ -105,7 +105,7 @@ export class LogCheckpoints {
       }
     }
     durability.flushJournaled();
-    if (durability.hasWork) await commit.request();
+    if (durability.needsFileSync) await commit.request();
     await commit.idle();
     // Closing raises the recovery point to the log end, so a later recovery reads only the last
     // segment. The leader epochs of earlier segments must then be in `leader-epoch-checkpoint`.
@@ -176,7 +176,7 @@ export class LogCheckpoints {
 
   #isStartDue(): boolean {
     const { active } = this.#log.segments;
-    if (this.#isWritingStart || active.sizeBytes === 0 || !this.#log.files.isMade) return false;
+    if (this.#isWritingStart || active.sizeBytes === 0 || !this.#log.files.isCreated) return false;
     const { baseOffset, position } = this.#start ?? { baseOffset: -1, position: 0 };
     const from = baseOffset === active.baseOffset ? position : 0;
     const share = Math.max(active.sizeBytes * START_SHARE, this.#smallestStep);

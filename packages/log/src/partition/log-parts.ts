@@ -4,7 +4,7 @@ import type { Offset, Uuid } from '@relevo/base/ids';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk } from '@relevo/base/ports';
 import type { RewindProgress } from '../files/rewind-file.ts';
-import type { Gaps } from '../files/gaps.ts';
+import type { CompactionGaps } from '../files/gaps.ts';
 import { Durability } from '../segment/durability.ts';
 import type { DurabilityDeps } from '../segment/durability.ts';
 import { EpochFile } from './epoch-file.ts';
@@ -13,7 +13,7 @@ import { GapsFile } from '../compaction/gaps-file.ts';
 import { GroupCommit } from '../files/group-commit.ts';
 import type { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
 import type { LogConfig } from '../files/log-config.ts';
-import { LogError, isDiskError, noRoomFor, isShortage } from '../files/log-error.ts';
+import { LogError, isDiskError, diskFullError, isShortage } from '../files/log-error.ts';
 import { JournalChoice } from '../journal/journal-choice.ts';
 import type { JournalRound } from '../journal/journal-round.ts';
 import { LogFiles } from '../segment/log-files.ts';
@@ -46,7 +46,7 @@ export class LogParts implements DurabilityDeps {
   syncWatcher: { synced(): void } | undefined;
   readonly bounds: LogBounds;
   readonly directory: string;
-  readonly gaps: Gaps;
+  readonly gaps: CompactionGaps;
   /** What `rewind-checkpoint` said when the log was opened. */
   readonly foundRewind: RewindProgress;
   readonly deps: PartitionLogDeps;
@@ -158,10 +158,10 @@ export class LogParts implements DurabilityDeps {
 
   /**
    * Whether the last appends are still buffered in memory, and not in the active segment's file;
-   * see `TailedFile`.
+   * see `WriteBufferedFile`.
    */
-  get hasTail(): boolean {
-    return this.segments.all.at(-1)?.tailed?.hasTail === true;
+  get hasBufferedAppends(): boolean {
+    return this.segments.all.at(-1)?.bufferedFile?.hasBufferedAppends === true;
   }
 
   /**
@@ -169,24 +169,24 @@ export class LogParts implements DurabilityDeps {
    * if that fails. On a full disk the appends stay buffered; any other failure takes the log
    * offline.
    */
-  writeTail(): void {
+  writeBuffered(): void {
     this.health.assertWritable();
     try {
-      this.segments.active.tailed?.writeTail();
+      this.segments.active.bufferedFile?.writeBuffered();
     } catch (error) {
       if (!isDiskError(error, 'FULL')) throw this.health.fail('a write failed', error);
-      this.deps.space?.exhausted(0);
-      throw noRoomFor(`the latest records of ${this.directory}`, error);
+      this.deps.space?.reportNoSpace(0);
+      throw diskFullError(`the latest records of ${this.directory}`, error);
     }
   }
 
   /**
-   * Writes the buffered appends like `writeTail`, but throws no LogError. On a full disk they stay
+   * Writes the buffered appends like `writeBuffered`, but throws no LogError. On a full disk they stay
    * buffered; any other failure takes the log offline.
    */
-  tryWriteTail(): void {
+  tryWriteBuffered(): void {
     try {
-      this.writeTail();
+      this.writeBuffered();
     } catch (error) {
       if (!(error instanceof LogError)) throw error;
     }
@@ -196,9 +196,10 @@ export class LogParts implements DurabilityDeps {
   async flush(): Promise<void> {
     if (this.health.state !== 'online') return;
     try {
-      if (this.files.isJournalBacked) await this.files.make();
+      if (this.files.isJournalBacked) await this.files.create();
       this.durability.flushJournaled();
-      if (this.health.state === 'online' && this.durability.hasWork) await this.commit.request();
+      if (this.health.state === 'online' && this.durability.needsFileSync)
+        await this.commit.request();
     } catch (error) {
       if (!(error instanceof LogError)) throw error;
     }
@@ -215,14 +216,14 @@ export class LogParts implements DurabilityDeps {
     const { active, first } = this.segments;
     // The active segment's name is durable by now, but a sync that overlapped a compaction has not
     // recorded that on disk.
-    if (active !== first) this.syncedSegment.reached(active.baseOffset);
+    if (active !== first) this.syncedSegment.markSynced(active.baseOffset);
     this.journalChoice.roundEnds();
     this.durability.join(round, this.endOffset);
     return true;
   }
 
   async #sync(): Promise<void> {
-    if (this.health.state === 'offline') throw this.health.refusal;
+    if (this.health.state === 'offline') throw this.health.offlineError;
     const { active, first } = this.segments;
     const generation = this.generation;
     this.journalChoice.roundEnds();
@@ -235,7 +236,7 @@ export class LogParts implements DurabilityDeps {
     // Record on disk that the active segment exists. Otherwise, if its file were lost, recovery
     // could mistake the remaining segments for the whole log.
     if (active !== first && generation === this.generation) {
-      this.syncedSegment.reached(active.baseOffset);
+      this.syncedSegment.markSynced(active.baseOffset);
     }
     this.syncWatcher?.synced();
   }
@@ -261,8 +262,8 @@ export class LogParts implements DurabilityDeps {
         return { start: this.startOffset, end: this.endOffset };
       },
       syncedEnd: () => this.durability.end,
-      hasFiles: () => this.files.isMade,
-      writeTail: () => this.writeTail(),
+      hasFiles: () => this.files.isCreated,
+      writeBuffered: () => this.writeBuffered(),
       generation: () => this.generation,
       epochAt: (offset) => this.epochs.epochAt(offset),
       damaged: (what, cause, segment) => {

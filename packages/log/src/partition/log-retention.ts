@@ -14,7 +14,7 @@ import { isDueBySizeOrStart, isDueToRoll, segmentsToDrop } from './retention.ts'
 import type { RetentionConfig, RetentionHold } from './retention.ts';
 import type { LogCheckpoints } from './log-checkpoints.ts';
 import type { SegmentWriter } from './segment-writer.ts';
-import { assertSpares } from '../files/descriptor-reserve.ts';
+import { assertSpareDescriptors } from '../files/descriptor-reserve.ts';
 
 const ZERO = 0 as Offset;
 
@@ -60,7 +60,7 @@ export class LogRetention {
     const log = this.#log;
     log.health.assertOnline();
     this.#checkpoints.noteHighWatermark(highWatermark);
-    log.producers.sweep();
+    log.producers.removeExpired();
     const count = log.health.reading(() => {
       const config = local ? { ...log.config, ...local } : log.config;
       const limits = {
@@ -93,7 +93,7 @@ export class LogRetention {
     for (const segment of [segments.first, segments.active]) {
       if (retentionMs < 0 || segment.sizeBytes === 0) continue;
       const endsMs = health.reading(() =>
-        Math.min(segment.endsMs(nowMs), local ? segment.writtenMs(nowMs) : Infinity),
+        Math.min(segment.maxTimestampMs(nowMs), local ? segment.writtenMs(nowMs) : Infinity),
       );
       dueInMs = Math.min(dueInMs, endsMs + retentionMs - nowMs);
     }
@@ -120,7 +120,7 @@ export class LogRetention {
 
   #dropOldest(count: number): void {
     const log = this.#log;
-    assertSpares(log.disk);
+    assertSpareDescriptors(log.disk);
     try {
       // Before deleting segments, make sure that a producer snapshot covers their batches: their
       // producer state cannot be rebuilt afterwards.
@@ -173,7 +173,7 @@ export class LogRetention {
     const { all, active, first } = segments;
     const count = all.filter((one) => one !== active && one.nextOffset <= start).length;
     if (count === 0) return;
-    assertSpares(this.#log.disk);
+    assertSpareDescriptors(this.#log.disk);
     const facts = { directory, from: first.baseOffset, to: start, segments: count };
     try {
       syncedSegment.beforeDeletingBelow(defined(all[count], 'a remaining segment').baseOffset);

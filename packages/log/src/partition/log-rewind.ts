@@ -1,5 +1,5 @@
 /**
- * Rewinds a log: removes committed records from its end. The caller calls `cut`, writes the data
+ * Rewinds a log: removes committed records from its end. The caller calls `truncateTo`, writes the data
  * directory's checkpoints, and calls `finish`, which records the completion in a file. The caller
  * must not append in between, so that it can safely repeat these steps after a crash.
  */
@@ -57,7 +57,7 @@ export class LogRewind {
    * `corrupt` if the log was compacted beyond `offset`: removing a key's newest value must bring
    * back its previous value, which compaction may have deleted.
    */
-  async cut(offset: Offset, nowMs: number): Promise<void> {
+  async truncateTo(offset: Offset, nowMs: number): Promise<void> {
     const [log, owner] = [this.#log, this.#owner];
     this.#appendFiller(nowMs);
     const isInside = log.startOffset < offset && offset < log.endOffset;
@@ -91,10 +91,10 @@ export class LogRewind {
 
   #checkNoHoles(offset: Offset): void {
     const { gapsFile, directory } = this.#log;
-    if (gapsFile.reach <= offset || this.#owner.acceptsLoss) return;
+    if (gapsFile.maybeCompactedTo <= offset || this.#owner.acceptsLoss) return;
     throw new LogError(
       'corrupt',
-      `${directory} must be rewound to offset ${offset}, but was compacted up to ${gapsFile.reach}, so it may lack the values that keys had there`,
+      `${directory} must be rewound to offset ${offset}, but was compacted up to ${gapsFile.maybeCompactedTo}, so it may lack the values that keys had there`,
     );
   }
 
@@ -107,9 +107,9 @@ export class LogRewind {
   async #store(progress: RewindProgress): Promise<void> {
     const { files, health, commit, deps, directory } = this.#log;
     health.assertOnline();
-    await files.make('urgent');
+    await files.create('urgent');
     health.assertOnline();
-    files.makeNow();
+    files.createNow();
     await commit.request();
     health.assertOnline();
     const isOnline = (): boolean => health.state === 'online';

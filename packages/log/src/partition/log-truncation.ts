@@ -10,7 +10,7 @@ import type { LogView } from './log-parts.ts';
 import type { LogCheckpoints } from './log-checkpoints.ts';
 import type { LogCompaction } from '../compaction/log-compaction.ts';
 import type { LogRepair } from '../repair/log-repair.ts';
-import { assertSpares } from '../files/descriptor-reserve.ts';
+import { assertSpareDescriptors } from '../files/descriptor-reserve.ts';
 
 const ZERO = 0 as Offset;
 
@@ -44,21 +44,21 @@ export class LogTruncation {
       return offset;
     }
     const from = log.endOffset;
-    log.tryWriteTail();
+    log.tryWriteBuffered();
     log.health.assertOnline();
-    assertSpares(log.disk);
+    assertSpareDescriptors(log.disk);
     try {
       this.#repair.beforeTruncatingTo(offset);
       this.#compaction.beforeTruncatingTo(offset);
       const end = log.segments.endBelow(offset, log.deps.crc32c);
       // A truncation below the recovery point writes `truncation-checkpoint`, so the log's
       // directory must exist.
-      if (end < log.recoveryPoint.offset) log.files.makeNow();
+      if (end < log.recoveryPoint.offset) log.files.createNow();
       // The truncation empties or deletes the active segment, and new records may soon go to a file
       // of the same name. Mark the log's journal entries as obsolete first, so that recovery cannot
       // replay the removed records into that file.
       if (end <= log.segments.active.baseOffset) log.durability.releaseJournaledNow();
-      log.recoveryPoint.lower(end, log.syncedSegment.needs);
+      log.recoveryPoint.lower(end, log.syncedSegment.requiredEndOffset);
       log.syncedSegment.truncatedTo(end);
       this.#removeFrom(end);
     } catch (error) {
@@ -73,10 +73,10 @@ export class LogTruncation {
   restartAt(offset: Offset, producers?: Uint8Array): void {
     const log = this.#log;
     log.health.assertOnline();
-    assertSpares(log.disk);
+    assertSpareDescriptors(log.disk);
     const facts = { directory: log.directory, from: log.endOffset, to: offset };
-    log.files.makeNow();
-    log.writeTail();
+    log.files.createNow();
+    log.writeBuffered();
     try {
       log.durability.releaseJournaledNow();
       this.#compaction.beforeTruncatingTo(ZERO);

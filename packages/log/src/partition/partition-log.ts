@@ -25,7 +25,7 @@ import { checkFollowerBatches, segmentRuns } from './follower-batches.ts';
 import { prepareBatch } from './leader-batch.ts';
 import type { EpochEntry, LeaderEpochCache } from '../files/leader-epoch-cache.ts';
 import type { LogConfig } from '../files/log-config.ts';
-import { cannotOpen, isDiskError, type LogError } from '../files/log-error.ts';
+import { cannotOpenError, isDiskError, type LogError } from '../files/log-error.ts';
 import { LogCompaction } from '../compaction/log-compaction.ts';
 import { LogErasure } from '../compaction/log-erasure.ts';
 import type { LogState } from '../segment/log-health.ts';
@@ -116,8 +116,8 @@ export class PartitionLog {
       return new PartitionLog(options, new LogParts(options, deps, recovered));
     } catch (error) {
       recovered?.producers.release();
-      if (isDiskError(error, 'FULL')) deps.space?.exhausted(0);
-      throw error instanceof DiskError ? cannotOpen(options.directory, error) : error;
+      if (isDiskError(error, 'FULL')) deps.space?.reportNoSpace(0);
+      throw error instanceof DiskError ? cannotOpenError(options.directory, error) : error;
     }
   }
 
@@ -160,7 +160,7 @@ export class PartitionLog {
   }
 
   #readHost(): ReadHost & ScrubHost {
-    return this.#parts.readHost((segment) => this.repair.note(segment));
+    return this.#parts.readHost((segment) => this.repair.markDamaged(segment));
   }
 
   #makeRewrites(): Rewrites {
@@ -205,8 +205,8 @@ export class PartitionLog {
   get syncedEndOffset(): Offset {
     const parts = this.#parts;
     // With `flush.mode=os`, records count as synced once they are written to the file. But records
-    // appended before a switch to that mode may still be buffered in this process (`hasTail`).
-    const isWritten = parts.config.flushMode === 'os' && !parts.hasTail;
+    // appended before a switch to that mode may still be buffered in this process (`hasBufferedAppends`).
+    const isWritten = parts.config.flushMode === 'os' && !parts.hasBufferedAppends;
     return isWritten ? parts.endOffset : parts.durability.end;
   }
   /**
@@ -214,7 +214,7 @@ export class PartitionLog {
    * time, so a slow sync of a new log may be due to queueing, and not to a slow disk.
    */
   get isNew(): boolean {
-    return !this.#parts.files.isMade || this.#parts.durability.isNew;
+    return !this.#parts.files.isCreated || this.#parts.durability.isNew;
   }
   /**
    * Whether the log is journal-backed: it has no files yet, and only the journal stores its
@@ -287,8 +287,8 @@ export class PartitionLog {
   }
 
   /** Takes the log offline if it is damaged and was kept online only to serve its undamaged records. */
-  giveUp(): void {
-    this.#parts.health.giveUp();
+  goOfflineIfDamaged(): void {
+    this.#parts.health.goOfflineIfDamaged();
   }
 
   /** Changes the settings. A new `segmentBytes` applies from the next append. */
@@ -314,7 +314,7 @@ export class PartitionLog {
 
   /**
    * Whether `bytes` can be appended right away. False if a new log must first create its files, or
-   * an idle log must verify the files that it has closed. Then await `make`, or the append will
+   * an idle log must verify the files that it has closed. Then await `prepareForAppends`, or the append will
    * block.
    */
   acceptsNow(bytes: number): boolean {
@@ -326,8 +326,8 @@ export class PartitionLog {
    * closed while the log was idle. Only a few logs do this at a time; `urgent` ones go first.
    * Rejects with a LogError, and can be retried unless the log is offline.
    */
-  make(priority: Priority = 'normal'): Promise<void> {
-    return this.needsCheck ? this.#quietFiles.check(priority) : this.#parts.files.make(priority);
+  prepareForAppends(priority: Priority = 'normal'): Promise<void> {
+    return this.needsCheck ? this.#quietFiles.check(priority) : this.#parts.files.create(priority);
   }
 
   /** Whether the log closed its files while it was idle, and must verify them before the next append. */
@@ -367,7 +367,7 @@ export class PartitionLog {
    * batches that its leader has compacted. Rejects with a LogError; only `diskFull` can be retried.
    */
   allowGapsBelow(below: Offset, markersRemovedBelow: Offset = ZERO): Promise<void> {
-    return this.#parts.gapsFile.allow({
+    return this.#parts.gapsFile.raiseLimits({
       below,
       markersRemovedBelow,
       tombstonesRemovedBelow: below,
@@ -390,7 +390,7 @@ export class PartitionLog {
     maxBytes?: number,
   ): AppendResult {
     this.#parts.health.assertOnline();
-    this.#quietFiles.wakeNow();
+    this.#quietFiles.reopenNow();
     const { latestEpoch } = this;
     const place = { baseOffset: this.#parts.endOffset, leaderEpoch: epoch, latestEpoch, maxBytes };
     const header = prepareBatch(batch, place, nowMs, this.#parts.config, this.#parts.deps.crc32c);
@@ -412,7 +412,7 @@ export class PartitionLog {
     leaderEpoch: LeaderEpoch = EPOCH_MAX,
   ): Appended {
     this.#parts.health.assertOnline();
-    this.#quietFiles.wakeNow();
+    this.#quietFiles.reopenNow();
     const baseOffset = this.#parts.endOffset;
     const { gaps } = this.#parts;
     const after = { logEndOffset: baseOffset, latestEpoch: this.latestEpoch, leaderEpoch, gaps };
@@ -441,7 +441,7 @@ export class PartitionLog {
    * log goes offline.
    */
   sync(): Promise<void> {
-    if (this.state !== 'online') return Promise.reject(this.#parts.health.refusal);
+    if (this.state !== 'online') return Promise.reject(this.#parts.health.offlineError);
     if (this.#parts.endOffset <= this.syncedEndOffset) return Promise.resolve();
     return this.#parts.commit.request();
   }
@@ -465,7 +465,7 @@ export class PartitionLog {
    */
   async writeOffLoop(): Promise<void> {
     try {
-      await this.#parts.segments.active.tailed?.writeTailOffLoop();
+      await this.#parts.segments.active.bufferedFile?.writeBufferedOffLoop();
     } catch (error) {
       // On a full disk the appends stay buffered, and the sync reports that.
       if (!isDiskError(error, 'FULL')) throw this.#parts.health.fail('a write failed', error);
@@ -613,7 +613,9 @@ export class PartitionLog {
   /** The date by which retention judges the first segment, or -1 if that is empty. Throws a LogError. */
   firstSegmentEndsMs(nowMs: number): number {
     const { health, segments } = this.#parts;
-    return segments.first.sizeBytes === 0 ? -1 : health.reading(() => segments.first.endsMs(nowMs));
+    return segments.first.sizeBytes === 0
+      ? -1
+      : health.reading(() => segments.first.maxTimestampMs(nowMs));
   }
 
   /** The time until retention next has work to do, if nothing is appended. Throws a LogError. */
@@ -638,12 +640,12 @@ export class PartitionLog {
     health.close();
     files.close();
     try {
-      await files.settled();
+      await files.creationDone();
       if (files.isJournalBacked) {
-        if (durability.hasWork) await commit.request();
+        if (durability.needsFileSync) await commit.request();
         await commit.idle();
       } else {
-        if (!files.isMade) return true;
+        if (!files.isCreated) return true;
         await this.#checkpoints.writeAll(writes);
       }
       recoveryPoint.raise(this.logEndOffset);

@@ -16,17 +16,17 @@ import type { DiskFile } from '@relevo/base/ports';
 import type { Priority } from '@relevo/base/semaphore';
 import { LOG_SUFFIX } from '../files/file-names.ts';
 import { LogError, isDiskError } from '../files/log-error.ts';
-import { NO_PACE, runInSlices } from '../files/steps.ts';
+import { NEVER_YIELD, runInSlices } from '../files/steps.ts';
 import type { Steps } from '../files/steps.ts';
 import { scanSteps } from '../segment/batch-scan.ts';
-import { tryAgain } from '../segment/log-health.ts';
+import { retriableReadError } from '../segment/log-health.ts';
 import { ReadFault } from '../segment/read-plan.ts';
 import type { Segment } from '../segment/segment.ts';
 import type { LogView } from './log-parts.ts';
 import type { SegmentWriter } from './segment-writer.ts';
 
 interface QuietFilesOwner {
-  readonly repair: { note(segment: Segment): void };
+  readonly repair: { markDamaged(segment: Segment): void };
 }
 
 export class QuietFiles {
@@ -56,20 +56,20 @@ export class QuietFiles {
     if (this.#state === 'open') this.#state = 'closing';
     // Changed snapshots and indexes are normally synced along with the next append. An idle log may
     // get no append, so start that sync now.
-    if (this.#log.durability.hasWork) this.#log.syncLater();
+    if (this.#log.durability.needsFileSync) this.#log.syncLater();
     else this.synced();
   }
 
   /** Closes the files of a log that recovery has just checked, until an append needs them. */
   releaseFiles(): void {
     const { durability, files, segments } = this.#log;
-    if (files.isMade && durability.isSettled) segments.quiesce();
+    if (files.isCreated && durability.isSettled) segments.quiesce();
   }
 
   synced(): void {
     const { durability, files, health, segments } = this.#log;
     if (this.#state === 'open' || this.#checking !== undefined) return;
-    if (health.state !== 'online' || !files.isMade || !durability.isSettled) return;
+    if (health.state !== 'online' || !files.isCreated || !durability.isSettled) return;
     this.#state = 'closed';
     segments.quiesce();
   }
@@ -78,7 +78,7 @@ export class QuietFiles {
   check(priority: Priority): Promise<void> {
     if (!this.needsCheck) return Promise.resolve();
     if (this.#checking === undefined) this.#segmentsBegun = 0;
-    const run = (): Promise<void> => runInSlices(this.#checkSteps(), NO_PACE);
+    const run = (): Promise<void> => runInSlices(this.#checkSteps(), NEVER_YIELD);
     this.#checking ??= (this.#log.deps.newLogSlots?.runEagerly(run, priority) ?? run()).finally(
       () => (this.#checking = undefined),
     );
@@ -89,10 +89,10 @@ export class QuietFiles {
    * Synchronously verifies and reopens the files that the log closed while idle. Call it before an
    * append. Throws a LogError if the log goes offline, or if no file descriptor is available.
    */
-  wakeNow(): void {
+  reopenNow(): void {
     if (this.needsCheck) runBlocking(this.#checkSteps());
     const { active } = this.#log.segments;
-    if (active.isQuiet) this.#log.health.reading(active.wake.bind(active));
+    if (active.isQuiet) this.#log.health.reading(active.reopen.bind(active));
     this.#state = 'open';
   }
 
@@ -105,7 +105,7 @@ export class QuietFiles {
       if (!this.needsCheck) return;
       const { generation } = log;
       this.#segmentsBegun++;
-      const fault = yield* this.#faultIn(segment);
+      const fault = yield* this.#findDamage(segment);
       if (fault === undefined || segment.isRemoved) continue;
       // A truncation or compaction during the read can look like damage, so check the segment
       // again.
@@ -121,7 +121,7 @@ export class QuietFiles {
   }
 
   /** Checks the size and the last few batches of a segment's file. Returns the error that it finds, if any. */
-  *#faultIn(segment: Segment): Steps<Error | undefined> {
+  *#findDamage(segment: Segment): Steps<Error | undefined> {
     const { disk, crc32c } = this.#log.deps;
     const { baseOffset, nextOffset, sizeBytes: to, lastIndexedPosition: from, isActive } = segment;
     let file: DiskFile | undefined;
@@ -141,7 +141,7 @@ export class QuietFiles {
       return new ReadFault(`segment ${baseOffset} ends at offset ${end}, not ${nextOffset}`, false);
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
-      if (error.lacksDescriptors) throw tryAgain(error);
+      if (error.lacksDescriptors) throw retriableReadError(error);
       return error;
     } finally {
       file?.close();
@@ -158,7 +158,7 @@ export class QuietFiles {
       return;
     }
     if (segment.nextOffset > startOffset) {
-      this.#owner.repair.note(segment);
+      this.#owner.repair.markDamaged(segment);
       health.damaged('the log is damaged', fault);
       health.assertOnline();
     }

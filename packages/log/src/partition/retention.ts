@@ -64,7 +64,7 @@ export function isDueToRoll(active: Segment, limits: RetentionLimits): boolean {
 function isOverAge(segment: Segment, limits: RetentionLimits, next?: Segment): boolean {
   const { config, nowMs, isLocal = false } = limits;
   if (config.retentionMs < 0) return false;
-  if (isLocal && segment.endsMs(nowMs) > nowMs)
+  if (isLocal && segment.maxTimestampMs(nowMs) > nowMs)
     return segment.writtenMs(nowMs) < nowMs - config.retentionMs;
   return isOlderThan(config.retentionMs, segment, nowMs, next);
 }
@@ -78,7 +78,7 @@ function isOverAge(segment: Segment, limits: RetentionLimits, next?: Segment): b
 function isOlderThan(ageMs: number, segment: Segment, nowMs: number, next?: Segment): boolean {
   const limit = nowMs - ageMs;
   const isBefore = (one?: Segment): boolean =>
-    one !== undefined && one.sizeBytes > 0 && one.endsMs(nowMs) < limit;
+    one !== undefined && one.sizeBytes > 0 && one.maxTimestampMs(nowMs) < limit;
   if (!isBefore(segment)) return false;
   const { offsets } = segment.indexes;
   const entry = offsets.entries - 1;

@@ -8,10 +8,10 @@ import { messageOf } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
 import { NO_TIMESTAMP } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
-import { LogError, isDiskError, lacksDescriptors, noDescriptors } from '../files/log-error.ts';
+import { LogError, isDiskError, lacksDescriptors, noDescriptorsError } from '../files/log-error.ts';
 import type { Segment } from '../segment/segment.ts';
-import type { TailOwner } from '../journal/tailed-file.ts';
-import { Tails } from '../journal/tails.ts';
+import type { WriteBufferOwner } from '../journal/tailed-file.ts';
+import { WriteBufferPool } from '../journal/tails.ts';
 import { JOURNAL_BACKED_LOG_BYTES } from '../journal/journal-backed-file.ts';
 import { storedIn } from '../producers/transaction-state.ts';
 import { markerOf } from '../segment/markers.ts';
@@ -19,7 +19,7 @@ import { ContiguousRecords } from './contiguous-records.ts';
 import type { LogBounds } from './log-bounds.ts';
 import type { LogView } from './log-parts.ts';
 import type { LogCheckpoints } from './log-checkpoints.ts';
-import { assertSpares } from '../files/descriptor-reserve.ts';
+import { assertSpareDescriptors } from '../files/descriptor-reserve.ts';
 
 const isMarker = (header: BatchHeader): boolean => header.isControl;
 
@@ -30,7 +30,7 @@ export class SegmentWriter {
   readonly #log: LogView;
   readonly #bounds: WriterBounds;
   readonly #checkpoints: LogCheckpoints;
-  #tailOwner: TailOwner | undefined;
+  #tailOwner: WriteBufferOwner | undefined;
 
   constructor(log: LogView, bounds: WriterBounds, checkpoints: LogCheckpoints) {
     this.#log = log;
@@ -45,7 +45,7 @@ export class SegmentWriter {
 
   /**
    * Writes complete batches that fit into one segment, and updates epochs and producer state. Throws
-   * a LogError: `diskFull` or `noDescriptors` if nothing was written, or `offline`.
+   * a LogError: `diskFull` or `noDescriptorsError` if nothing was written, or `offline`.
    */
   append(bytes: Uint8Array, headers: readonly BatchHeader[], nowMs: number): void {
     const log = this.#log;
@@ -57,7 +57,7 @@ export class SegmentWriter {
     });
     const { space } = log.deps;
     const usesReserve = log.config.usesReserve === true || headers.every(isMarker);
-    if (space?.take(bytes.length, usesReserve) === false) throw this.#full(space.shortage);
+    if (space?.tryReserve(bytes.length, usesReserve) === false) throw this.#full(space.shortage);
     log.files.prepare(bytes.length);
     this.#rollIfNeeded(bytes.length, last.lastOffset, first.maxTimestamp, nowMs);
     const segment = log.segments.active;
@@ -88,21 +88,21 @@ export class SegmentWriter {
   #mayJournal(): boolean {
     const { config, files, deps, durability } = this.#log;
     const syncs = config.flushMode === 'sync';
-    return syncs && files.isMade && deps.space?.isLow !== true && durability.mayJournal;
+    return syncs && files.isCreated && deps.space?.isLow !== true && durability.mayJournal;
   }
 
   /** Starts a new segment. Throws like `append`. */
   roll(): void {
     const { segments, files, deps, health } = this.#log;
-    assertSpares(deps.disk);
-    files.makeNow();
-    this.#log.writeTail();
+    assertSpareDescriptors(deps.disk);
+    files.createNow();
+    this.#log.writeBuffered();
     try {
       segments.add();
     } catch (error) {
-      if (lacksDescriptors(error)) throw noDescriptors(error);
+      if (lacksDescriptors(error)) throw noDescriptorsError(error);
       if (isDiskError(error, 'FULL')) {
-        deps.space?.exhausted(0);
+        deps.space?.reportNoSpace(0);
         throw this.#full(messageOf(error));
       }
       throw health.fail('could not create a segment', error);
@@ -146,7 +146,7 @@ export class SegmentWriter {
     const ageMs =
       first > NO_TIMESTAMP
         ? timestamp - first
-        : nowMs - this.#log.health.reading(() => segment.beginsMs(nowMs));
+        : nowMs - this.#log.health.reading(() => segment.firstBatchTimestampMs(nowMs));
     // Do not append to a segment whose truncation is not synced yet, because a power cut could mix
     // old and new bytes in its file. That cannot happen to a log that is stored only in the
     // journal.
@@ -156,12 +156,12 @@ export class SegmentWriter {
 
   #writeFailed(segment: Segment, bytes: number, error: unknown): LogError {
     const { health, durability, deps } = this.#log;
-    if (lacksDescriptors(error)) return noDescriptors(error);
+    if (lacksDescriptors(error)) return noDescriptorsError(error);
     if (!isDiskError(error, 'FULL')) return health.fail('a write failed', error);
-    deps.space?.exhausted(bytes);
+    deps.space?.reportNoSpace(bytes);
     // If earlier appends are still buffered in memory, the error came from flushing that buffer.
     // The new append never reached the file, so there is no partial write to remove.
-    if (this.#log.hasTail) return this.#full(messageOf(error));
+    if (this.#log.hasBufferedAppends) return this.#full(messageOf(error));
     try {
       segment.discardTornWrite();
       // If a file is appended to before its truncation is synced, a power cut can mix old and new
@@ -179,16 +179,17 @@ export class SegmentWriter {
   }
 }
 
-function tailOwnerOf(log: LogView): TailOwner {
+function tailOwnerOf(log: LogView): WriteBufferOwner {
   const { journal } = log.deps;
   return {
-    // `Tails` limits the total memory of all logs' append buffers. Without a shared journal, only
+    // `WriteBufferPool` limits the total memory of all logs' append buffers. Without a shared journal, only
     // the size limit of this log's own buffer applies.
-    tails: journal?.tails ?? new Tails(Infinity),
-    expired: () => log.tryWriteTail(),
+    tails: journal?.tails ?? new WriteBufferPool(Infinity),
+    expired: () => log.tryWriteBuffered(),
     leftOver: (position, records) => {
       const segment = log.segments.active.baseOffset;
-      if (journal) journal.account.leftOver = { kind: 'append', segment, position, records };
+      if (journal)
+        journal.account.unwrittenAppends = { kind: 'append', segment, position, records };
     },
   };
 }

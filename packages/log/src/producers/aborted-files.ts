@@ -6,16 +6,16 @@
  */
 import type { Offset } from '@relevo/base/ids';
 import type { Crc32c, Disk, Logger } from '@relevo/base/ports';
-import { ABORTED_ENTRY_BYTES, AbortedPart } from './aborted-index.ts';
+import { ABORTED_ENTRY_BYTES, SegmentAbortedIndex } from './aborted-index.ts';
 import type { AbortedEntry, AbortedIndex } from './aborted-index.ts';
-import { readHint, replaceFile } from '../files/checkpoint-file.ts';
-import { TRANSACTION_INDEX_SUFFIX, offsetFileName, offsetsOf } from '../files/file-names.ts';
+import { readFileIfReadable, replaceFile } from '../files/checkpoint-file.ts';
+import { TRANSACTION_INDEX_SUFFIX, offsetFileName, fileOffsetsOf } from '../files/file-names.ts';
 import { isDiskError } from '../files/log-error.ts';
 import { readHintSteps } from '../files/steps.ts';
 import type { Steps } from '../files/steps.ts';
 
 /** What a producer snapshot records about one `.txnindex` file. */
-export interface ListedIndex {
+export interface ListedTransactionIndex {
   readonly baseOffset: Offset;
   /** The offset of the last abort marker that the `.txnindex` file lists. */
   readonly lastOffset: number;
@@ -30,7 +30,7 @@ interface AbortedFilesDeps {
   readonly logger: Logger;
 }
 
-export const listIndexes = ({ parts }: AbortedIndex, crc32c: Crc32c): ListedIndex[] =>
+export const listIndexes = ({ parts }: AbortedIndex, crc32c: Crc32c): ListedTransactionIndex[] =>
   parts.map((part) => {
     const { baseOffset, lastOffset, count } = part;
     return { baseOffset, lastOffset, count, crc: crc32c(part.encoded()) };
@@ -41,13 +41,13 @@ export const listIndexes = ({ parts }: AbortedIndex, crc32c: Crc32c): ListedInde
  * missing, too short or damaged.
  */
 export function listedPart(
-  { baseOffset, count, crc }: ListedIndex,
+  { baseOffset, count, crc }: ListedTransactionIndex,
   bytes: Uint8Array | undefined,
   crc32c: Crc32c,
-): AbortedPart | undefined {
+): SegmentAbortedIndex | undefined {
   const length = count * ABORTED_ENTRY_BYTES;
   if (bytes === undefined || bytes.length < length) return undefined;
-  const part = new AbortedPart(baseOffset, bytes.subarray(0, length));
+  const part = new SegmentAbortedIndex(baseOffset, bytes.subarray(0, length));
   part.isSaved = bytes.length === length;
   return crc32c(part.encoded()) === crc ? part : undefined;
 }
@@ -56,18 +56,18 @@ export function listedPart(
  * The entries of all `.txnindex` files of a log, as they are stored and without checks. For
  * `relevo log dump`.
  */
-export function* storedAborts(
+export function* readAbortedEntries(
   disk: Disk,
   directory: string,
 ): Generator<AbortedEntry & { readonly file: string }> {
-  for (const base of offsetsOf(disk, directory, TRANSACTION_INDEX_SUFFIX)) {
+  for (const base of fileOffsetsOf(disk, directory, TRANSACTION_INDEX_SUFFIX)) {
     const file = offsetFileName(base, TRANSACTION_INDEX_SUFFIX);
-    const part = new AbortedPart(base, readHint(disk, `${directory}/${file}`));
+    const part = new SegmentAbortedIndex(base, readFileIfReadable(disk, `${directory}/${file}`));
     for (let index = 0; index < part.count; index++) yield { file, ...part.entry(index) };
   }
 }
 
-export class AbortedFiles {
+export class TransactionIndexFiles {
   readonly #directory: string;
   readonly #deps: AbortedFilesDeps;
   /** The base offsets of the existing `.txnindex` files. */
@@ -84,9 +84,12 @@ export class AbortedFiles {
    * undefined if a file is missing or damaged, so that the caller rebuilds them. Files that end
    * below the offset `neededFrom` may be missing, because retention and compaction delete them.
    */
-  *read(listed: readonly ListedIndex[], neededFrom: number): Steps<AbortedPart[] | undefined> {
+  *read(
+    listed: readonly ListedTransactionIndex[],
+    neededFrom: number,
+  ): Steps<SegmentAbortedIndex[] | undefined> {
     const { disk, crc32c, logger } = this.#deps;
-    const parts: AbortedPart[] = [];
+    const parts: SegmentAbortedIndex[] = [];
     for (const index of listed) {
       if (index.lastOffset < neededFrom && !this.#bases.includes(index.baseOffset)) continue;
       const path = this.#path(index.baseOffset);

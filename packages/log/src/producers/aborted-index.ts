@@ -23,7 +23,7 @@ export interface AbortedEntry extends AbortedTransaction {
 }
 
 /** The aborted transactions whose markers are in one segment. */
-export class AbortedPart {
+export class SegmentAbortedIndex {
   readonly baseOffset: Offset;
   /** Whether the segment's `.txnindex` file matches the aborted transactions held in memory. */
   isSaved = false;
@@ -95,14 +95,14 @@ export class AbortedPart {
 }
 
 export class AbortedIndex {
-  #parts: AbortedPart[] = [];
+  #parts: SegmentAbortedIndex[] = [];
 
   /** The aborted transactions, in one part per segment, oldest first. No part is empty. */
-  get parts(): readonly AbortedPart[] {
+  get parts(): readonly SegmentAbortedIndex[] {
     return this.#parts;
   }
 
-  restore(parts: readonly AbortedPart[]): void {
+  restore(parts: readonly SegmentAbortedIndex[]): void {
     this.#parts = [...parts];
   }
 
@@ -110,7 +110,7 @@ export class AbortedIndex {
   add(entry: AbortedEntry, segment: Offset): void {
     let part = this.#parts.at(-1);
     if (part === undefined || part.baseOffset < segment) {
-      part = new AbortedPart(segment);
+      part = new SegmentAbortedIndex(segment);
       this.#parts.push(part);
     }
     part.add(entry);

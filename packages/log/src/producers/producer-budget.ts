@@ -10,10 +10,10 @@
  *                         those logs refuse each batch that may be a repeat of theirs.
  *
  * A producer is never evicted if it has an open transaction, or if its id is flagged as exempt
- * (see `isLastingId`).
+ * (see `isLastingProducerId`).
  */
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
-import { limitedLogger } from '@relevo/base/limited-logger';
+import { rateLimitedLogger } from '@relevo/base/limited-logger';
 import type { Logger, Ports } from '@relevo/base/ports';
 import type { StateBudgets } from '@relevo/base/state-budgets';
 import { ENTRY_BYTES } from './producer-entry.ts';
@@ -33,13 +33,13 @@ const SLICE_BYTES_MAX = 2 * 2 ** 20;
 const SEARCH_PAUSE_MS = 250;
 
 /** One log's producer state, from which the broker can evict producers to save memory. */
-export interface BudgetMember {
+export interface EvictableProducers {
   readonly size: number;
   /** The producers that may be forgotten, oldest first. */
-  forgettable(): Iterator<ProducerEntry, undefined>;
+  evictable(): Iterator<ProducerEntry, undefined>;
   idleSinceMs(entry: ProducerEntry): number;
   /** Evicts a producer's state. `isShed` means that it is evicted early, and may still retry a batch. */
-  forget(entry: ProducerEntry, isShed: boolean): void;
+  evict(entry: ProducerEntry, isShed: boolean): void;
 }
 
 export interface ProducerBudgetDeps extends Pick<Ports, 'clock' | 'logger' | 'metrics'> {
@@ -55,17 +55,17 @@ const EVENTS: Readonly<Record<Reason, string>> = {
 };
 
 interface Candidate {
-  readonly member: BudgetMember;
+  readonly member: EvictableProducers;
   readonly entry: ProducerEntry;
   readonly rest: Iterator<ProducerEntry, undefined>;
 }
 
 export class ProducerBudget {
   readonly minAgeMs: number;
-  readonly forgotten: Record<Reason, number> = { idle: 0, overflow: 0 };
+  readonly evictedCount: Record<Reason, number> = { idle: 0, overflow: 0 };
   readonly #deps: ProducerBudgetDeps;
   readonly #logger: Logger;
-  readonly #members = new Set<BudgetMember>();
+  readonly #members = new Set<EvictableProducers>();
   /** The next scan for producers to evict waits until `untilMs`, or until their memory use reaches `bytes`. */
   #pause = { untilMs: -Infinity, bytes: 0 };
   #shedMs = -Infinity;
@@ -73,12 +73,12 @@ export class ProducerBudget {
   constructor(minAgeMs: number, deps: ProducerBudgetDeps) {
     this.minAgeMs = minAgeMs;
     this.#deps = deps;
-    this.#logger = limitedLogger(deps);
+    this.#logger = rateLimitedLogger(deps);
     deps.metrics.measure(
       'relevo_producers_forgotten_total',
       'Producers that a partition has forgotten to save memory',
       () =>
-        Object.entries(this.forgotten).map(([reason, value]) => ({ labels: { reason }, value })),
+        Object.entries(this.evictedCount).map(([reason, value]) => ({ labels: { reason }, value })),
       'counter',
     );
   }
@@ -88,25 +88,25 @@ export class ProducerBudget {
   }
 
   /** Records that a log's producer state has changed by `bytes`. Growth may evict producers from any log. */
-  add(member: BudgetMember, bytes: number): void {
+  add(member: EvictableProducers, bytes: number): void {
     this.#deps.stateBudgets.add('producers', bytes);
     if (member.size === 0) this.#members.delete(member);
     else this.#members.add(member);
     if (bytes > 0) this.#makeRoom();
   }
 
-  leave(member: BudgetMember, bytes: number): void {
+  leave(member: EvictableProducers, bytes: number): void {
     this.#deps.stateBudgets.add('producers', -bytes);
     this.#members.delete(member);
   }
 
   /** Returns an error message if there is no memory for a new producer in this log, and otherwise undefined. */
-  refusal({ size }: BudgetMember): string | undefined {
+  whyNoRoom({ size }: EvictableProducers): string | undefined {
     const { stateBudgets } = this.#deps;
     this.#makeRoom();
     if (size < FEW_PRODUCERS && this.usedBytes < stateBudgets.limitBytes('producers') * FEW_CEILING)
       return undefined;
-    return stateBudgets.refusal('producers', ENTRY_BYTES);
+    return stateBudgets.whyNoRoom('producers', ENTRY_BYTES);
   }
 
   /**
@@ -146,22 +146,23 @@ export class ProducerBudget {
     const { minAgeMs } = this;
     const rankMax = reason === 'idle' ? this.#deps.clock.monotonicMs() - minAgeMs : 0;
     const queue = new DeadlineQueue<Candidate>();
-    const offer = (member: BudgetMember, rest: Candidate['rest']): void => {
+    const offer = (member: EvictableProducers, rest: Candidate['rest']): void => {
       const entry = rest.next().value;
       if (entry === undefined) return;
       const rank = reason === 'idle' ? member.idleSinceMs(entry) : -member.size;
       if (rank <= rankMax) queue.set({ member, entry, rest }, rank);
     };
-    for (const member of this.#members) offer(member, member.forgettable());
+    for (const member of this.#members) offer(member, member.evictable());
     let count = 0;
     for (; this.usedBytes > targetBytes; count++) {
-      const next = queue.take(rankMax);
+      const next = queue.takeExpired(rankMax);
       if (next === undefined) break;
       const { member, entry, rest } = next;
-      member.forget(entry, reason === 'overflow');
+      member.evict(entry, reason === 'overflow');
       offer(member, rest);
     }
-    this.forgotten[reason] += count;
-    if (count > 0) this.#logger.warn(EVENTS[reason], { total: this.forgotten[reason], minAgeMs });
+    this.evictedCount[reason] += count;
+    if (count > 0)
+      this.#logger.warn(EVENTS[reason], { total: this.evictedCount[reason], minAgeMs });
   }
 }

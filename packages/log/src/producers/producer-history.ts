@@ -39,7 +39,7 @@ export class ProducerHistory {
   }
 
   /** Drops samples of write times until a few dozen remain. A batch may then seem up to a third younger than it is. */
-  thin(nowMs: number): void {
+  downsample(nowMs: number): void {
     let keptMs = -Infinity;
     this.#marks = this.#marks.filter(({ atMs }, at, all) => {
       const next = all[at + 1];

@@ -24,13 +24,13 @@ import { ByteReader, ByteWriter, BytesError } from '@relevo/base/bytes';
 import type { Offset, ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import type { Crc32c } from '@relevo/base/ports';
 import { SEQUENCE_MAX } from '@relevo/record/batch-header';
-import type { ListedIndex } from './aborted-files.ts';
+import type { ListedTransactionIndex } from './aborted-files.ts';
 import { NO_COORDINATOR_EPOCH } from '../segment/markers.ts';
 import type { LastMarker } from '../segment/markers.ts';
 import { REMEMBERED_BATCHES } from './producer-state.ts';
 import type { ProducerBatch } from './producer-entry.ts';
 import type { ProducerState, SnapshotEntry } from './producer-state.ts';
-import { PAUSE, runNow } from '../files/steps.ts';
+import { YIELD_STEP, runNow } from '../files/steps.ts';
 import type { Steps } from '../files/steps.ts';
 import type { EndedTransaction } from './transaction-state.ts';
 
@@ -54,7 +54,7 @@ const NONE = -1;
 export interface Snapshot {
   readonly entries: readonly SnapshotEntry[];
   readonly ended: readonly EndedTransaction[];
-  readonly indexes: readonly ListedIndex[];
+  readonly indexes: readonly ListedTransactionIndex[];
 }
 
 /** A producer snapshot with a verified CRC. Its entries are decoded lazily, since they may not all fit in memory. */
@@ -84,12 +84,12 @@ export function* encodeSnapshotSteps(snapshot: Snapshot, crc32c: Crc32c): Steps<
   const writer = new ByteWriter(64 + entries.length * 256);
   writer.int16(VERSION).uint32(0).int32(entries.length);
   for (const [at, entry] of entries.entries()) {
-    if (at % PAUSE_ENTRIES === PAUSE_ENTRIES - 1) yield PAUSE;
+    if (at % PAUSE_ENTRIES === PAUSE_ENTRIES - 1) yield YIELD_STEP;
     writeEntry(writer, entry);
   }
   writer.uint32(TAIL_MARK);
   for (const [at, entry] of entries.entries()) {
-    if (at % PAUSE_ENTRIES === PAUSE_ENTRIES - 1) yield PAUSE;
+    if (at % PAUSE_ENTRIES === PAUSE_ENTRIES - 1) yield YIELD_STEP;
     const older = entry.batches.slice(0, -1);
     writer.int8(older.length);
     for (const batch of older) writeBatch(writer, batch);
@@ -122,7 +122,7 @@ export function* decodeSnapshotSteps(
     const fork = (): ByteReader => new ByteReader(bytes.subarray(bytes.length - reader.remaining));
     const last = fork();
     for (let at = 0; at < count; at++) {
-      if (at % PAUSE_ENTRIES === 0) yield PAUSE;
+      if (at % PAUSE_ENTRIES === 0) yield YIELD_STEP;
       reader.skip(KAFKA_ENTRY_BYTES);
     }
     const mark = reader.uint32();
@@ -131,7 +131,7 @@ export function* decodeSnapshotSteps(
     reader.skip(timeBytes);
     const older = fork();
     for (let at = 0; at < count; at++) {
-      if (at % PAUSE_ENTRIES === 0) yield PAUSE;
+      if (at % PAUSE_ENTRIES === 0) yield YIELD_STEP;
       reader.skip(timeBytes);
       const olderCount = reader.int8();
       if (olderCount < 0 || olderCount >= REMEMBERED_BATCHES) return undefined;
@@ -170,7 +170,7 @@ function* writeTransactions(
   const hasMarkers = entries.some(({ marker }) => marker !== undefined);
   if (!hasMarkers && ended.length === 0 && indexes.length === 0) return;
   for (const [at, { marker }] of entries.entries()) {
-    if (at % PAUSE_ENTRIES === PAUSE_ENTRIES - 1) yield PAUSE;
+    if (at % PAUSE_ENTRIES === PAUSE_ENTRIES - 1) yield YIELD_STEP;
     writer.int64(marker?.offset ?? NONE);
     if (marker === undefined) continue;
     const isCommit = marker.result === 'commit' ? 1 : 0;
@@ -213,7 +213,7 @@ function* readEntries({
 function* readTransactions(reader: ByteReader, count: number): Steps<Omit<Snapshot, 'entries'>> {
   if (reader.remaining === 0) return { ended: [], indexes: [] };
   for (let at = 0; at < count; at++) {
-    if (at % PAUSE_ENTRIES === 0) yield PAUSE;
+    if (at % PAUSE_ENTRIES === 0) yield YIELD_STEP;
     readMarker(reader, NO_COORDINATOR_EPOCH);
   }
   const ended = Array.from({ length: reader.int32() }, () => ({

@@ -4,7 +4,7 @@
  */
 import type { Offset } from '@relevo/base/ids';
 import type { Crc32c, Disk, Logger } from '@relevo/base/ports';
-import { AbortedFiles, listIndexes } from './aborted-files.ts';
+import { TransactionIndexFiles, listIndexes } from './aborted-files.ts';
 import { replaceFile } from '../files/checkpoint-file.ts';
 import { SNAPSHOT_SUFFIX, offsetFileName } from '../files/file-names.ts';
 import { isDiskError } from '../files/log-error.ts';
@@ -33,7 +33,7 @@ export interface SnapshotFiles {
 type FirstSegment = Pick<Segment, 'baseOffset' | 'gaps'>;
 
 export class ProducerSnapshots {
-  readonly indexFiles: AbortedFiles;
+  readonly indexFiles: TransactionIndexFiles;
   readonly #directory: string;
   readonly #deps: SnapshotDeps;
   /** Offsets of the existing files, ascending. */
@@ -44,7 +44,7 @@ export class ProducerSnapshots {
     this.#directory = directory;
     this.#deps = deps;
     this.#offsets = [...files.snapshots];
-    this.indexFiles = new AbortedFiles(directory, files.indexes, deps);
+    this.indexFiles = new TransactionIndexFiles(directory, files.indexes, deps);
   }
 
   /**

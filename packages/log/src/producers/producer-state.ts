@@ -15,22 +15,22 @@
 import { NO_PRODUCER_ID } from '@relevo/base/ids';
 import type { Offset, ProducerId } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
-import { isLastingId } from '@relevo/domain/lasting-ids';
+import { isLastingProducerId } from '@relevo/domain/lasting-ids';
 import { isSequenceBefore, sequenceAfter } from '@relevo/record/batch-header';
 import { LogError } from '../files/log-error.ts';
 import type { Duplicate } from '../segment/log-types.ts';
 import { EPOCH_BUMP_VERSION, NO_COORDINATOR_EPOCH } from '../segment/markers.ts';
 import type { LastMarker, NewMarker } from '../segment/markers.ts';
-import { PAUSE, runNow } from '../files/steps.ts';
+import { YIELD_STEP, runNow } from '../files/steps.ts';
 import type { Steps } from '../files/steps.ts';
 import { decideBatch, isRepeated } from './batch-decision.ts';
 import type { BatchDecision, RefusalReason } from './batch-decision.ts';
-import type { BudgetMember, ProducerBudget } from './producer-budget.ts';
+import type { EvictableProducers, ProducerBudget } from './producer-budget.ts';
 import { bytesOf, hasSequence } from './producer-entry.ts';
 import type { ProducerBatch, ProducerBatchHeader, ProducerEntry } from './producer-entry.ts';
 import { ProducerHistory } from './producer-history.ts';
 import type { OffsetAge } from './producer-history.ts';
-import { SUMMARY_ID, mayRepeat, summaryWith } from './shed-producers.ts';
+import { EVICTED_SUMMARY_ID, mayRepeat, addToEvictedSummary } from './shed-producers.ts';
 import { TransactionState } from './transaction-state.ts';
 import type { EndedTransaction, OpenTransaction, StoredMarker } from './transaction-state.ts';
 
@@ -58,7 +58,7 @@ export interface SnapshotEntry extends Omit<ProducerEntry, 'receivedMs'> {
 /** The part of `ProducerState` that a partition log exposes to its callers. */
 export type LogProducers = Pick<
   ProducerState,
-  | 'admit'
+  | 'skipSequenceCheck'
   | 'checkMarker'
   | 'entries'
   | 'entryOf'
@@ -66,9 +66,9 @@ export type LogProducers = Pick<
   | 'check'
   | 'isNew'
   | 'knows'
-  | 'isAdmitted'
-  | 'refusal'
-  | 'mayRepeatShed'
+  | 'skipsSequenceCheck'
+  | 'whyNoRoom'
+  | 'mayRepeatEvicted'
   | 'size'
   | 'history'
   | 'ages'
@@ -90,7 +90,7 @@ export interface ReplayStart {
 
 export const WHOLE_LOG: ReplayStart = { producers: 0 as Offset, transactions: 0 as Offset };
 
-export class ProducerState implements BudgetMember {
+export class ProducerState implements EvictableProducers {
   readonly transactions: TransactionState = new TransactionState();
   /** Samples of when batches were written, to compute producers' idle times. Unset if the log has few producers. */
   history: ProducerHistory | undefined;
@@ -105,7 +105,7 @@ export class ProducerState implements BudgetMember {
   #expiryDueMs = -Infinity;
   readonly #minAgeMs: number;
   /** A summary of the producers evicted early for lack of memory, used to refuse batches that may be their retries. */
-  #shed: ProducerEntry | undefined;
+  #evictedSummary: ProducerEntry | undefined;
   /** The producers that had an open transaction in the loaded snapshot. They must not be evicted during loading. */
   #openAtSnapshot: Set<ProducerId> | undefined;
 
@@ -146,7 +146,7 @@ export class ProducerState implements BudgetMember {
 
   /** Returns the state of all unexpired producers, leaving out whatever they wrote at or after `offset`. */
   entriesBelow(offset: number): SnapshotEntry[] {
-    const entries = this.entries().concat(this.#youngShed ?? []);
+    const entries = this.entries().concat(this.#recentlyEvicted ?? []);
     return entries.flatMap(({ producerId, epoch, batches: all, marker: last }) => {
       const batches = all.filter(({ lastOffset }) => lastOffset < offset);
       const marker = last !== undefined && last.offset < offset ? last : undefined;
@@ -192,10 +192,10 @@ export class ProducerState implements BudgetMember {
     const open: [ProducerId, OpenTransaction][] = [];
     let count = 0;
     for (const { producerId, epoch, batches, marker, openFrom } of entries) {
-      if (count++ % PAUSE_ENTRIES === 0) yield PAUSE;
+      if (count++ % PAUSE_ENTRIES === 0) yield YIELD_STEP;
       const entry = { producerId, epoch, batches, marker, receivedMs };
-      if (producerId === SUMMARY_ID) {
-        this.#shed = summaryWith(this.#shed, entry);
+      if (producerId === EVICTED_SUMMARY_ID) {
+        this.#evictedSummary = addToEvictedSummary(this.#evictedSummary, entry);
         continue;
       }
       this.#entries.set(producerId, entry);
@@ -210,7 +210,7 @@ export class ProducerState implements BudgetMember {
 
   clear(): void {
     this.#entries.clear();
-    this.#openAtSnapshot = this.#shed = undefined;
+    this.#openAtSnapshot = this.#evictedSummary = undefined;
     this.transactions.clear();
     this.#count(-this.#bytes);
   }
@@ -237,28 +237,28 @@ export class ProducerState implements BudgetMember {
   }
 
   /** Returns an error message if the batch must be refused for lack of memory for producer state. */
-  refusal(batch: ProducerBatchHeader): string | undefined {
+  whyNoRoom(batch: ProducerBatchHeader): string | undefined {
     const { producerId } = batch;
     if (producerId === NO_PRODUCER_ID || !hasSequence(batch) || this.#entries.has(producerId))
       return undefined;
-    if (this.mayRepeatShed(batch))
+    if (this.mayRepeatEvicted(batch))
       return `the broker's memory budget for idempotent producers has overflowed, so it cannot tell whether this batch is a repeat; it needs a new producer id or epoch, and the brokers a larger heap`;
-    return this.#limits?.budget.refusal(this);
+    return this.#limits?.budget.whyNoRoom(this);
   }
 
   /** Whether the batch may repeat one of a producer that was shed. Waiting does not help its producer. */
-  mayRepeatShed(batch: ProducerBatchHeader): boolean {
+  mayRepeatEvicted(batch: ProducerBatchHeader): boolean {
     const { producerId } = batch;
-    if (this.#entries.has(producerId) || isLastingId(producerId)) return false;
-    const shed = this.#youngShed;
+    if (this.#entries.has(producerId) || isLastingProducerId(producerId)) return false;
+    const shed = this.#recentlyEvicted;
     return shed !== undefined && mayRepeat(shed, batch);
   }
 
-  *forgettable(): Generator<ProducerEntry, undefined> {
+  *evictable(): Generator<ProducerEntry, undefined> {
     for (const entry of this.#stored.values()) {
       const id = entry.producerId;
       const isOpen = this.transactions.open.has(id) || this.#openAtSnapshot?.has(id) === true;
-      if (!isOpen && !isLastingId(id)) yield entry;
+      if (!isOpen && !isLastingProducerId(id)) yield entry;
     }
   }
 
@@ -267,13 +267,13 @@ export class ProducerState implements BudgetMember {
     return Math.min(receivedMs, this.history?.writtenMs(offset) ?? Infinity);
   }
 
-  forget(entry: ProducerEntry, isShed: boolean): void {
-    if (isShed) this.#shed = summaryWith(this.#youngShed, entry);
+  evict(entry: ProducerEntry, isShed: boolean): void {
+    if (isShed) this.#evictedSummary = addToEvictedSummary(this.#recentlyEvicted, entry);
     this.#remove(entry);
   }
 
-  get #youngShed(): ProducerEntry | undefined {
-    const shed = this.#shed;
+  get #recentlyEvicted(): ProducerEntry | undefined {
+    const shed = this.#evictedSummary;
     return shed && this.#monotonicMs() < this.idleSinceMs(shed) + this.#minAgeMs ? shed : undefined;
   }
 
@@ -291,7 +291,7 @@ export class ProducerState implements BudgetMember {
   /**
    * Checks whether a batch may be appended next. If it repeats one of its producer's last five
    * batches, returns the original. Throws a LogError for a sequence gap, an old epoch, a repeat of
-   * an older batch, or an unknown producer that does not start at sequence 0, unless `admit` has
+   * an older batch, or an unknown producer that does not start at sequence 0, unless `skipSequenceCheck` has
    * exempted the batch. Also throws if the batch does not fit the producer's open transaction.
    * Markers are checked by `checkMarker`, and batches without sequence numbers by the coordinator
    * that writes them.
@@ -356,7 +356,7 @@ export class ProducerState implements BudgetMember {
 
   /**
    * Decides whether a batch is new, a duplicate or invalid. Applies the strictest sequence rules to
-   * all kinds of clients. To allow an exception, the leader calls `admit` with the batch
+   * all kinds of clients. To allow an exception, the leader calls `skipSequenceCheck` with the batch
    * beforehand.
    */
   #decide(batch: ProducerBatchHeader, entry: ProducerEntry | undefined): BatchDecision {
@@ -364,7 +364,7 @@ export class ProducerState implements BudgetMember {
       kind: 'sdk',
       isIdIssued: true,
       entry,
-      isAdmitted: this.isAdmitted(batch),
+      isAdmitted: this.skipsSequenceCheck(batch),
     });
   }
 
@@ -372,11 +372,11 @@ export class ProducerState implements BudgetMember {
    * Exempts this batch from the sequence number check. The caller must be sure that no earlier
    * batch of the producer will still arrive, because that batch would be mistaken for a duplicate.
    */
-  admit(batch: ProducerBatchHeader): void {
+  skipSequenceCheck(batch: ProducerBatchHeader): void {
     this.#admitted = batch;
   }
 
-  isAdmitted({ producerId, producerEpoch, baseSequence }: ProducerBatchHeader): boolean {
+  skipsSequenceCheck({ producerId, producerEpoch, baseSequence }: ProducerBatchHeader): boolean {
     const admitted = this.#admitted;
     return (
       admitted?.producerId === producerId &&
@@ -452,7 +452,7 @@ export class ProducerState implements BudgetMember {
   }
 
   /** Removes expired producers. Call it regularly, because otherwise only appends do this. */
-  sweep(): void {
+  removeExpired(): void {
     const nowMs = this.#monotonicMs();
     this.#evict(nowMs);
     for (const entry of this.#entries.values()) {
@@ -462,7 +462,7 @@ export class ProducerState implements BudgetMember {
     }
   }
 
-  /** How long until `sweep` has a producer to remove. */
+  /** How long until `removeExpired` has a producer to remove. */
   expiresInMs(): number {
     const [oldest] = this.#entries.values();
     return (
@@ -493,7 +493,7 @@ export class ProducerState implements BudgetMember {
       this.#expiryDueMs = entry.receivedMs + this.#expirationMs;
       if (this.#entries.size <= PRODUCERS_MAX && !isSilent) return;
       if (this.transactions.open.has(producerId)) continue;
-      if (isSilent || !isLastingId(producerId)) this.#remove(entry);
+      if (isSilent || !isLastingProducerId(producerId)) this.#remove(entry);
     }
   }
 }

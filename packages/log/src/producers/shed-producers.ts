@@ -11,9 +11,9 @@ import type { Offset, ProducerEpoch, ProducerId } from '@relevo/base/ids';
 import type { ProducerBatchHeader, ProducerEntry } from './producer-entry.ts';
 
 /** The id of a fake producer, whose state summarises all the active producers that were evicted to save memory. */
-export const SUMMARY_ID = -2 as ProducerId;
+export const EVICTED_SUMMARY_ID = -2 as ProducerId;
 
-export function summaryWith(
+export function addToEvictedSummary(
   summary: ProducerEntry | undefined,
   entry: ProducerEntry,
 ): ProducerEntry {
@@ -23,7 +23,7 @@ export function summaryWith(
   const timestamp = Math.max(highestId(summary), highestId(entry));
   const sequences = { firstSequence: sequence, lastSequence: sequence };
   return {
-    producerId: SUMMARY_ID,
+    producerId: EVICTED_SUMMARY_ID,
     epoch: Math.max(summary?.epoch ?? 0, entry.epoch) as ProducerEpoch,
     batches: [{ firstOffset: offset, lastOffset: offset, timestamp, ...sequences }],
     receivedMs: Math.max(summary?.receivedMs ?? -Infinity, entry.receivedMs),
@@ -31,7 +31,7 @@ export function summaryWith(
 }
 
 const highestId = (entry: ProducerEntry | undefined): number =>
-  (entry?.producerId === SUMMARY_ID ? entry.batches[0]?.timestamp : entry?.producerId) ?? 0;
+  (entry?.producerId === EVICTED_SUMMARY_ID ? entry.batches[0]?.timestamp : entry?.producerId) ?? 0;
 
 export const mayRepeat = ({ epoch, batches }: ProducerEntry, batch: ProducerBatchHeader): boolean =>
   batch.producerEpoch <= epoch &&

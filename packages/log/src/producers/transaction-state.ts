@@ -9,7 +9,7 @@
 import type { Offset, ProducerId } from '@relevo/base/ids';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { AbortedIndex } from './aborted-index.ts';
-import type { Marker } from '../segment/markers.ts';
+import type { TransactionMarker } from '../segment/markers.ts';
 
 export interface OpenTransaction {
   readonly firstOffset: Offset;
@@ -23,13 +23,15 @@ export interface EndedTransaction {
 }
 
 /** A transaction marker in the log, with the details that `TransactionState` needs. */
-export interface StoredMarker extends Marker {
+export interface StoredMarker extends TransactionMarker {
   /** The base offset of the segment with the marker. */
   readonly segment: Offset;
 }
 
-export const storedIn = (segment: Offset, marker: Marker | undefined): StoredMarker | undefined =>
-  marker && { ...marker, segment };
+export const storedIn = (
+  segment: Offset,
+  marker: TransactionMarker | undefined,
+): StoredMarker | undefined => marker && { ...marker, segment };
 
 type Batch = Pick<BatchHeader, 'producerId' | 'baseOffset' | 'isControl' | 'isTransactional'>;
 

@@ -37,7 +37,7 @@ export interface ExtentFacts {
   readonly truncation: Truncation | undefined;
 }
 
-export interface KnownExtent {
+export interface RequiredOffsetRange {
   /** The saved log start offset, if known. If the first segment starts above it, segments were lost. */
   readonly start: Offset | undefined;
   /**
@@ -51,7 +51,7 @@ export interface KnownExtent {
   readonly segment: Offset | undefined;
 }
 
-export function knownExtent(facts: ExtentFacts): KnownExtent {
+export function requiredOffsetRange(facts: ExtentFacts): RequiredOffsetRange {
   const { truncation, syncedSegment } = facts;
   const mayLackFrom = truncation?.to ?? Infinity;
   const start = truncation?.isEmptied === true ? undefined : facts.logStart;

@@ -15,11 +15,11 @@ import type { Disk } from '@relevo/base/ports';
 import {
   decodeCheckpoint,
   encodeCheckpoint,
-  readHint,
+  readFileIfReadable,
   replaceFileNow,
 } from '../files/checkpoint-file.ts';
 import { TRUNCATION_FILE } from '../files/file-names.ts';
-import { isDiskError, noRoomFor } from '../files/log-error.ts';
+import { isDiskError, diskFullError } from '../files/log-error.ts';
 
 export class RecoveryPoint {
   readonly #disk: Disk;
@@ -94,7 +94,7 @@ export class RecoveryPoint {
     try {
       replaceFileNow(this.#disk, this.#path, encodeCheckpoint(lines));
     } catch (error) {
-      throw isDiskError(error, 'FULL') ? noRoomFor(this.#path, error) : error;
+      throw isDiskError(error, 'FULL') ? diskFullError(this.#path, error) : error;
     }
     this.#lowerings++;
     this.#isLowered = true;
@@ -142,7 +142,7 @@ export interface Truncation {
  */
 export function readTruncation(disk: Disk, directory: string): Truncation {
   const [first = '', ...more] =
-    decodeCheckpoint(readHint(disk, `${directory}/${TRUNCATION_FILE}`) ?? NOTHING) ?? [];
+    decodeCheckpoint(readFileIfReadable(disk, `${directory}/${TRUNCATION_FILE}`) ?? NOTHING) ?? [];
   const stated = /^(to )?(\d+)$/.exec(first);
   const to = Number(stated?.[2] ?? 0) as Offset;
   // The line normally reads "to 300". Older versions wrote just "300", and "0" for an emptied log.

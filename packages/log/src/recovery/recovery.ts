@@ -14,7 +14,7 @@ import type { Offset } from '@relevo/base/ids';
 import type { Clock, Crc32c, Disk, DiskFile, Logger } from '@relevo/base/ports';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import type { ScanEnd } from '../segment/batch-scan.ts';
-import { parentOf, readHint } from '../files/checkpoint-file.ts';
+import { parentOf, readFileIfReadable } from '../files/checkpoint-file.ts';
 import {
   DELETED_SUFFIX,
   EPOCH_FILE,
@@ -32,9 +32,9 @@ import {
   offsetFileName,
   parseOffsetFileName,
 } from '../files/file-names.ts';
-import { Gaps, readGaps } from '../files/gaps.ts';
-import { knownExtent } from './known-extent.ts';
-import type { KnownExtent } from './known-extent.ts';
+import { CompactionGaps, readGaps } from '../files/gaps.ts';
+import { requiredOffsetRange } from './known-extent.ts';
+import type { RequiredOffsetRange } from './known-extent.ts';
 import { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
 import { LogError } from '../files/log-error.ts';
 import type { RecoveryOptions } from '../segment/log-types.ts';
@@ -49,10 +49,10 @@ import { readTruncation } from './recovery-point.ts';
 import type { Truncation } from './recovery-point.ts';
 import { Segment } from '../segment/segment.ts';
 import type { AcceptBatch } from '../segment/segment.ts';
-import { corrupt, walkHeaders } from '../segment/segment-walk.ts';
+import { corruptionError, walkHeaders } from '../segment/segment-walk.ts';
 import { syncDirectoryStep, syncFileStep, syncStep } from '../files/steps.ts';
 import type { Step, Steps } from '../files/steps.ts';
-import { judgeTailSteps } from './torn-tail.ts';
+import { classifyInvalidTailSteps } from './torn-tail.ts';
 import { storedIn } from '../producers/transaction-state.ts';
 import { NO_REWIND, readRewind } from '../files/rewind-file.ts';
 import type { RewindProgress } from '../files/rewind-file.ts';
@@ -97,7 +97,7 @@ export interface RecoveredLog {
    */
   readonly syncedSegment: Offset | undefined;
   readonly rewind: RewindProgress;
-  readonly gaps: Gaps;
+  readonly gaps: CompactionGaps;
 }
 
 const ZERO = 0 as Offset;
@@ -125,9 +125,9 @@ class Recovery {
   readonly #names: Set<string> = new Set();
   /** The offsets from which batches must be applied to the state that was loaded from a producer snapshot. */
   #replay: ReplayStart = WHOLE_LOG;
-  #known: KnownExtent;
+  #known: RequiredOffsetRange;
   #truncation: Truncation | undefined;
-  #gaps: Gaps = new Gaps();
+  #gaps: CompactionGaps = new CompactionGaps();
   /** Whether `.recovery` files were deleted, so that the directory must be synced. */
   #hasDropped = false;
   /** Whether the broker stopped while it was deliberately emptying this log, so that missing files are not damage. */
@@ -183,7 +183,7 @@ class Recovery {
       // The directory has another topic id than expected. If the expected topic is known to have
       // stored records here, the id is corrupt. Otherwise the directory belongs to another topic.
       const says = `partition.metadata has topic id ${found} instead of ${topicId}`;
-      if (heldRecords === true) throw corrupt(directory, says);
+      if (heldRecords === true) throw corruptionError(directory, says);
       const message = `${directory} belongs to topic id ${found}, not ${topicId}: move it away`;
       throw new LogError('foreign', message);
     }
@@ -220,9 +220,9 @@ class Recovery {
       yield this.#deps.beforeTruncation();
   }
 
-  #extent(): KnownExtent {
+  #extent(): RequiredOffsetRange {
     const { startProof, recoveryPoint, highWatermark } = this.#options;
-    return knownExtent({
+    return requiredOffsetRange({
       logStart: startProof,
       recoveryPoint,
       highWatermark,
@@ -238,11 +238,11 @@ class Recovery {
     const first = bases[0] ?? ZERO;
     if (start !== undefined && first > start) {
       const what = `the log starts at offset ${start}, but its first segment at ${first}`;
-      throw corrupt(directory, `${what}: older segments are missing`);
+      throw corruptionError(directory, `${what}: older segments are missing`);
     }
     if (segment !== undefined && !bases.includes(segment)) {
       const name = offsetFileName(segment, LOG_SUFFIX);
-      throw corrupt(directory, `${name} is missing, although it was synced`);
+      throw corruptionError(directory, `${name} is missing, although it was synced`);
     }
   }
 
@@ -280,7 +280,7 @@ class Recovery {
     const end = yield* segment.scanRest(this.#deps.crc32c, this.#replaying(segment, undefined));
     if (end.position < file.size()) {
       const what = end.error?.message ?? 'the batch does not continue the log';
-      throw corrupt(`${file.path} in the journal, at offset ${segment.nextOffset}`, what);
+      throw corruptionError(`${file.path} in the journal, at offset ${segment.nextOffset}`, what);
     }
     this.#assertEnd(segment.nextOffset);
     return { ...this.#result([segment], true, this.#known.recoveryPoint), hasNoFiles: true };
@@ -405,7 +405,7 @@ class Recovery {
     this.#epochs.truncateTo(end);
     yield* this.#snapshots.load(this.#producers, segments[0] ?? active, segments, end);
     this.#starts.truncateTo(end);
-    this.#dropMarks(end);
+    this.#deleteSyncedFiles(end);
     return this.#result(segments, true, end);
   }
 
@@ -443,7 +443,7 @@ class Recovery {
       const end = yield* segment === first && resumed
         ? segment.scanRest(crc32c, take)
         : segment.scan(crc32c, take);
-      yield* this.#judge(segment, end, next);
+      yield* this.#examineInvalidTail(segment, end, next);
       if (next !== undefined) yield* this.#snapshotAt(segment.nextOffset);
       kept.push(segment);
       keptBytes += segment.sizeBytes;
@@ -456,7 +456,7 @@ class Recovery {
       logger.warn('removed an incomplete write at the end of a log', facts);
     }
     yield* this.#makeDurable(segments, kept, firstScanned, recoveryPoint);
-    this.#dropMarks(end);
+    this.#deleteSyncedFiles(end);
     if (end > recoveryPoint)
       logger.debug('recovered', { directory, logEndOffset: end, recoveryPoint });
     return this.#result(kept, end > ZERO, recoveryPoint);
@@ -476,7 +476,7 @@ class Recovery {
     const { syncedEnd } = this.#known;
     if (end >= syncedEnd) return;
     const message = `it ends at offset ${end}, but all records below ${syncedEnd} were synced`;
-    throw corrupt(this.#options.directory, message);
+    throw corruptionError(this.#options.directory, message);
   }
 
   /**
@@ -515,7 +515,7 @@ class Recovery {
    * Deletes outdated `N.synced` files, each of which says that the segment with base offset N must
    * exist. Keeps only the newest, and only if N is at most the log end offset `end`.
    */
-  #dropMarks(end: Offset): void {
+  #deleteSyncedFiles(end: Offset): void {
     const { directory } = this.#options;
     const latest = this.#known.segment;
     for (const at of this.#syncedSegments) {
@@ -531,7 +531,7 @@ class Recovery {
     for (const segment of segments) {
       if (yield* segment.cutToNext()) continue;
       const message = `its batches do not end at offset ${segment.nextOffset}, where the next segment starts`;
-      throw corrupt(segment.path(LOG_SUFFIX), message);
+      throw corruptionError(segment.path(LOG_SUFFIX), message);
     }
   }
 
@@ -547,7 +547,7 @@ class Recovery {
    * Examines the invalid bytes, if any, at which a segment's scan has stopped. Returns if they may
    * be truncated, as after an interrupted write. Throws if they are corruption.
    */
-  *#judge(segment: Segment, end: ScanEnd, next: Segment | undefined): Steps<void> {
+  *#examineInvalidTail(segment: Segment, end: ScanEnd, next: Segment | undefined): Steps<void> {
     const fileBytes = segment.file().size();
     if (end.position === fileBytes) return;
     const expected = segment.nextOffset;
@@ -564,12 +564,18 @@ class Recovery {
       return;
     }
     if (expected < syncedEnd) {
-      throw corrupt(place, `${what}, but all records below offset ${syncedEnd} were synced`);
+      throw corruptionError(
+        place,
+        `${what}, but all records below offset ${syncedEnd} were synced`,
+      );
     }
     const { crc32c } = this.#deps;
     const bad = { file: segment.file(), position: end.position, fileBytes, expected, crc32c };
-    if ((yield* judgeTailSteps({ ...bad, gaps: this.#gaps })) === 'damaged') {
-      throw corrupt(place, `${what}, and no disk sector is missing, so this is not a torn write`);
+    if ((yield* classifyInvalidTailSteps({ ...bad, gaps: this.#gaps })) === 'damaged') {
+      throw corruptionError(
+        place,
+        `${what}, and no disk sector is missing, so this is not a torn write`,
+      );
     }
   }
 
@@ -623,7 +629,7 @@ class Recovery {
     const { disk, logger } = this.#deps;
     const { directory } = this.#options;
     const hasFile = this.#names.has(EPOCH_FILE);
-    const bytes = hasFile ? readHint(disk, `${directory}/${EPOCH_FILE}`) : undefined;
+    const bytes = hasFile ? readFileIfReadable(disk, `${directory}/${EPOCH_FILE}`) : undefined;
     const decoded = bytes === undefined ? undefined : LeaderEpochCache.decode(bytes);
     this.#epochs = decoded ?? new LeaderEpochCache();
     if (decoded !== undefined) return;
@@ -634,7 +640,7 @@ class Recovery {
       yield* walkHeaders(segment, 0, ({ partitionLeaderEpoch: epoch, baseOffset, nextOffset }) => {
         if (epoch < epochs.latestEpoch) {
           const what = `the leader epoch decreases at offset ${baseOffset}`;
-          throw corrupt(segment.path(LOG_SUFFIX), what);
+          throw corruptionError(segment.path(LOG_SUFFIX), what);
         }
         epochs.begin(epoch, end);
         end = nextOffset;

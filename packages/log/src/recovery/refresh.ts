@@ -11,7 +11,7 @@ import {
   TEMPORARY_SUFFIX,
   parseOffsetFileName,
 } from '../files/file-names.ts';
-import { PAUSE, syncDirectoryStep, syncStep } from '../files/steps.ts';
+import { YIELD_STEP, syncDirectoryStep, syncStep } from '../files/steps.ts';
 import type { Steps } from '../files/steps.ts';
 import { parentOf } from '../files/checkpoint-file.ts';
 
@@ -43,7 +43,7 @@ function* refresh(disk: Disk, path: string): Steps<void> {
       const piece = new Uint8Array(Math.min(size, COPY_BYTES));
       for (let at = 0; at < size; at += piece.length) {
         to.write(piece.subarray(0, from.readSync(piece, at)), at);
-        yield PAUSE;
+        yield YIELD_STEP;
       }
       // Retention counts from this time if a segment has no timestamps.
       if (from.modifiedMs !== undefined) to.setModifiedMs?.(from.modifiedMs());

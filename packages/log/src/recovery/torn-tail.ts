@@ -25,8 +25,8 @@ import { verifyCrc } from '@relevo/record/validate';
 import type { Offset } from '@relevo/base/ids';
 import type { Crc32c, DiskFile } from '@relevo/base/ports';
 import { FileWindow } from '../segment/batch-scan.ts';
-import type { Gaps } from '../files/gaps.ts';
-import { PAUSE, runNow } from '../files/steps.ts';
+import type { CompactionGaps } from '../files/gaps.ts';
+import { YIELD_STEP, runNow } from '../files/steps.ts';
 import type { Steps } from '../files/steps.ts';
 
 const SECTOR_BYTES = 512;
@@ -56,16 +56,17 @@ export interface BadBatch {
    * offset after the previous batch.
    */
   readonly expected: Offset;
-  readonly gaps: Gaps;
+  readonly gaps: CompactionGaps;
   readonly crc32c: Crc32c;
 }
 
 export type TailVerdict = 'torn' | 'damaged';
 
-/** Like `judgeTailSteps`, but blocking. */
-export const judgeTail = (bad: BadBatch): TailVerdict => runNow(judgeTailSteps(bad));
+/** Like `classifyInvalidTailSteps`, but blocking. */
+export const classifyInvalidTail = (bad: BadBatch): TailVerdict =>
+  runNow(classifyInvalidTailSteps(bad));
 
-export function* judgeTailSteps(bad: BadBatch): Steps<TailVerdict> {
+export function* classifyInvalidTailSteps(bad: BadBatch): Steps<TailVerdict> {
   const window = new FileWindow(bad.file, bad.fileBytes);
   const stated = yield* statedEnd(bad, window);
   if (stated !== undefined && stated <= bad.fileBytes) {
@@ -121,7 +122,7 @@ function* findNextBatch(bad: BadBatch, window: FileWindow): Steps<number | undef
       if (yield* isIntact(bad, probe, from + at)) return from + at;
     }
     from += candidates;
-    yield PAUSE;
+    yield YIELD_STEP;
   }
   return undefined;
 }
@@ -152,7 +153,7 @@ function* lacksSector(bad: BadBatch, window: FileWindow, end: number): Steps<boo
   let sectors = 0;
   for (let from = position; from < end;) {
     if (++sectors > PAUSE_SECTORS) {
-      yield PAUSE;
+      yield YIELD_STEP;
       sectors = 0;
     }
     const to = Math.min(end, (Math.floor(from / SECTOR_BYTES) + 1) * SECTOR_BYTES);

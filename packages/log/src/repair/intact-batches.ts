@@ -22,21 +22,21 @@ const WINDOW_BYTES = 2 ** 18;
 const PAGE_BYTES = 4096;
 
 /** A batch boundary: the position in the file, and the offset at which the log continues there. */
-export interface Boundary {
+export interface BatchBoundary {
   readonly position: number;
   readonly offset: Offset;
 }
 
 interface IntactBatch {
   readonly batch: Uint8Array;
-  readonly end: Boundary;
+  readonly end: BatchBoundary;
   /** Damaged bytes were skipped directly before this batch. */
   readonly followsDamage: boolean;
 }
 
 export class IntactBatches {
   /** The end of the segment when this object was created. */
-  readonly end: Boundary;
+  readonly end: BatchBoundary;
   readonly #segment: Segment;
   readonly #check: BatchCheck;
   #window: Uint8Array = new Uint8Array(0);
@@ -49,7 +49,7 @@ export class IntactBatches {
   }
 
   /** Reads the batch expected at this file position and offset. Undefined if it is damaged. */
-  async at({ position, offset }: Boundary): Promise<Uint8Array | undefined> {
+  async at({ position, offset }: BatchBoundary): Promise<Uint8Array | undefined> {
     const header = await this.bytes(position, BATCH_OVERHEAD);
     if (header.length < BATCH_OVERHEAD) return undefined;
     const size = sizeInBytesAt(header, 0);
@@ -63,14 +63,14 @@ export class IntactBatches {
   }
 
   /** Yields the segment's intact batches, beginning at the file position and offset in `start`. */
-  async *from(start: Boundary): AsyncGenerator<IntactBatch, undefined, void> {
+  async *from(start: BatchBoundary): AsyncGenerator<IntactBatch, undefined, void> {
     let followsDamage = false;
     for (let place = start; place.position < this.end.position;) {
       const batch = await this.at(place);
       if (batch === undefined) {
         place = await this.search({ ...place, position: place.position + 1 });
       } else {
-        place = after(place, batch);
+        place = boundaryAfter(place, batch);
         yield { batch, end: place, followsDamage };
       }
       followsDamage = batch === undefined;
@@ -82,7 +82,7 @@ export class IntactBatches {
    * Finds the first intact batch whose file position and offset are both at or after `from`.
    * Returns the end of the segment if there is none.
    */
-  async search(from: Boundary): Promise<Boundary> {
+  async search(from: BatchBoundary): Promise<BatchBoundary> {
     const last = this.end.position - BATCH_OVERHEAD;
     for (let start = from.position; start <= last; start += WINDOW_BYTES) {
       if (this.#segment.isRemoved) break;
@@ -101,10 +101,10 @@ export class IntactBatches {
    * Whether an intact batch starts at `found`. The CRC does not cover the base offset, so the
    * batch's offsets must also line up with the next batch, or with the end of the segment.
    */
-  async #isConfirmed(found: Boundary): Promise<boolean> {
+  async #isConfirmed(found: BatchBoundary): Promise<boolean> {
     const batch = await this.at(found);
     if (batch === undefined) return false;
-    const { position, offset } = after(found, batch);
+    const { position, offset } = boundaryAfter(found, batch);
     const next = await this.bytes(position, BATCH_OVERHEAD);
     if (next.length < BATCH_OVERHEAD) return next.length === 0 && offset === this.end.offset;
     return this.#segment.gaps.allow(offset, baseOffsetAt(next, 0), nextOffsetAt(next, 0));
@@ -140,7 +140,7 @@ export class IntactBatches {
 }
 
 /** The file position and offset just after `batch`, given those at which it starts (`before`). */
-export const after = (before: Boundary, batch: Uint8Array): Boundary => ({
+export const boundaryAfter = (before: BatchBoundary, batch: Uint8Array): BatchBoundary => ({
   position: before.position + batch.length,
   offset: nextOffsetAt(batch, 0),
 });

@@ -77,13 +77,13 @@ export class LogRepair {
   }
 
   /** Marks a segment as damaged. The log calls this when a read of the segment has failed. */
-  note(segment: Segment): void {
+  markDamaged(segment: Segment): void {
     this.#damaged ??= new Map();
     if (!this.#damaged.has(segment)) this.#damaged.set(segment, undefined);
   }
 
   /** Returns the offset ranges of the segments that are still damaged. If there are none, marks the log healthy. */
-  review(): OffsetRange[] {
+  recheckDamage(): OffsetRange[] {
     for (const segment of this.#damaged?.keys() ?? []) {
       if (segment.isRemoved || segment.sizeBytes === 0) this.#damaged?.delete(segment);
     }
@@ -265,7 +265,7 @@ export class LogRepair {
    */
   async #makeReadyFor({ limits, compactedToMax }: PeerRange): Promise<void> {
     const { gapsFile } = this.#host;
-    await gapsFile.allow(limits);
+    await gapsFile.raiseLimits(limits);
     await gapsFile.noteCompacted(Math.min(gapsFile.gaps.compactedTo, compactedToMax) as Offset);
   }
 }

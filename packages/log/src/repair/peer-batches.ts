@@ -16,8 +16,8 @@ import {
   sizeInBytesAt,
 } from '@relevo/record/batch-header';
 import { uint32At } from '@relevo/record/ints';
-import { Gaps } from '../files/gaps.ts';
-import type { Boundary, IntactBatches } from './intact-batches.ts';
+import { CompactionGaps } from '../files/gaps.ts';
+import type { BatchBoundary, IntactBatches } from './intact-batches.ts';
 import { addRange } from './offset-ranges.ts';
 import type { OffsetRange } from './offset-ranges.ts';
 import { validateStoredBatch } from '../segment/stored-batch.ts';
@@ -25,7 +25,7 @@ import type { BatchCheck } from '../segment/stored-batch.ts';
 
 const CRC_END = CRC_AT + 4;
 
-/** What retention and compaction have removed from a replica's log. See `Gaps`. */
+/** What retention and compaction have removed from a replica's log. See `CompactionGaps`. */
 export interface CompactionState {
   readonly logStartOffset: number;
   readonly compactedTo: number;
@@ -59,12 +59,17 @@ export interface RepairPeer {
 export class PeerBatches {
   readonly #peers: readonly RepairPeer[];
   readonly #own: IntactBatches;
-  readonly #gaps: Gaps;
+  readonly #gaps: CompactionGaps;
   readonly #check: BatchCheck;
   /** Batches that were already fetched from another replica, and that the repair has not used yet. */
   #rest: ReplicaBatches | undefined;
 
-  constructor(peers: readonly RepairPeer[], own: IntactBatches, gaps: Gaps, check: BatchCheck) {
+  constructor(
+    peers: readonly RepairPeer[],
+    own: IntactBatches,
+    gaps: CompactionGaps,
+    check: BatchCheck,
+  ) {
     this.#peers = peers;
     this.#own = own;
     this.#gaps = gaps;
@@ -76,7 +81,7 @@ export class PeerBatches {
    * `differs` if replicas return batches but none matches, and `none` if no replica returns a
    * batch.
    */
-  async at(place: Boundary): Promise<Uint8Array | 'differs' | 'none'> {
+  async at(place: BatchBoundary): Promise<Uint8Array | 'differs' | 'none'> {
     const known = this.#rest && (await this.#take(this.#rest, place));
     if (known !== undefined) return known;
     let differs = false;
@@ -100,7 +105,7 @@ export class PeerBatches {
         const answer = await peer.read(at);
         if (answer === undefined) continue;
         if (answer.damagedTo > at) damagedTo = Math.min(damagedTo, answer.damagedTo) as Offset;
-        const gaps = new Gaps({ below: answer.gapsBelow });
+        const gaps = new CompactionGaps({ below: answer.gapsBelow });
         for (const { batch } of agreeingBatches(answer.batches, this.#check)) {
           const next = nextOffsetAt(batch, 0);
           if (gaps.allow(intactTo, baseOffsetAt(batch, 0), next)) intactTo = next;
@@ -112,14 +117,17 @@ export class PeerBatches {
     return missing;
   }
 
-  async #take(answer: ReplicaBatches, place: Boundary): Promise<Uint8Array | undefined> {
+  async #take(answer: ReplicaBatches, place: BatchBoundary): Promise<Uint8Array | undefined> {
     const { end } = this.#own;
     const isCompacted = place.offset < Math.max(answer.gapsBelow, this.#gaps.below);
     for (const { batch, rest } of agreeingBatches(answer.batches, this.#check)) {
       const next = nextOffsetAt(batch, 0);
       if (!this.#gaps.allow(place.offset, baseOffsetAt(batch, 0), next)) continue;
       if (next > end.offset || place.position + batch.length > end.position) continue;
-      if (isCompacted && !isSame(batch, await this.#own.bytes(place.position, batch.length))) {
+      if (
+        isCompacted &&
+        !isDamagedCopyOf(batch, await this.#own.bytes(place.position, batch.length))
+      ) {
         continue;
       }
       this.#rest = { ...answer, batches: rest };
@@ -152,7 +160,7 @@ export function* agreeingBatches(
  * Whether `damaged` is a possibly damaged copy of `batch`: it has the same base offset, and the
  * same CRC or the same content.
  */
-export const isSame = (batch: Uint8Array, damaged: Uint8Array): boolean =>
+export const isDamagedCopyOf = (batch: Uint8Array, damaged: Uint8Array): boolean =>
   baseOffsetAt(batch, 0) === baseOffsetAt(damaged, 0) &&
   (uint32At(batch, CRC_AT) === uint32At(damaged, CRC_AT) ||
     batch.every((byte, at) => at < CRC_END || byte === damaged[at]));

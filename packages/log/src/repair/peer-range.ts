@@ -17,7 +17,7 @@ import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { BATCH_OVERHEAD, baseOffsetAt, readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { withoutRecords } from '../compaction/compacted-batch.ts';
-import { Gaps, higherLimits } from '../files/gaps.ts';
+import { CompactionGaps, higherLimits } from '../files/gaps.ts';
 import type { GapLimits } from '../files/gaps.ts';
 import type { OpenTransactions } from './open-transactions.ts';
 import { agreeingBatches } from './peer-batches.ts';
@@ -31,7 +31,7 @@ import type { BatchCheck } from '../segment/stored-batch.ts';
  */
 interface Answer {
   readonly peer: RepairPeer;
-  readonly gaps: Gaps;
+  readonly gaps: CompactionGaps;
   readonly compaction: CompactionState;
   readonly start: Offset;
   offset: Offset;
@@ -46,14 +46,14 @@ export class PeerRange {
    * because another replica has compacted it. They must be saved before the repaired segment is
    * used.
    */
-  limits: GapLimits = higherLimits(new Gaps(), {});
+  limits: GapLimits = higherLimits(new CompactionGaps(), {});
   /**
    * After the repair, compaction must resume at this offset or earlier. The batches copied from
    * other replicas may still contain records that this log had already compacted away.
    */
   compactedToMax: number = Infinity;
   readonly #end: Offset;
-  readonly #own: Gaps;
+  readonly #own: CompactionGaps;
   readonly #open: OpenTransactions;
   readonly #check: BatchCheck;
   #answer: Answer | undefined;
@@ -78,7 +78,13 @@ export class PeerRange {
       if (found === undefined || found.batches.length === 0) continue;
       const { compaction, batches: rest, gapsBelow: below } = found;
       const place = { start: from, offset: from, kept: new Set<Offset>() };
-      this.#answer = compaction && { peer, gaps: new Gaps({ below }), compaction, rest, ...place };
+      this.#answer = compaction && {
+        peer,
+        gaps: new CompactionGaps({ below }),
+        compaction,
+        rest,
+        ...place,
+      };
       const batch = this.#answer && (await this.#take(this.#answer));
       if (batch !== undefined) return batch;
       differs ||= peer.isInSync;

@@ -4,15 +4,15 @@
  */
 import type { Offset } from '@relevo/base/ids';
 import { baseOffsetAt, nextOffsetAt } from '@relevo/record/batch-header';
-import { SIZE_MAX } from '../segment/compacted-file.ts';
+import { SEGMENT_BYTES_MAX } from '../segment/compacted-file.ts';
 import type { CompactedFile } from '../segment/compacted-file.ts';
 import type { FreeSpace } from '../files/free-space.ts';
-import { IntactBatches, after } from './intact-batches.ts';
-import type { Boundary } from './intact-batches.ts';
+import { IntactBatches, boundaryAfter } from './intact-batches.ts';
+import type { BatchBoundary } from './intact-batches.ts';
 import { addRange } from './offset-ranges.ts';
 import type { OffsetRange } from './offset-ranges.ts';
 import { OpenTransactions } from './open-transactions.ts';
-import { PeerBatches, isSame } from './peer-batches.ts';
+import { PeerBatches, isDamagedCopyOf } from './peer-batches.ts';
 import type { RepairPeer } from './peer-batches.ts';
 import { PeerRange } from './peer-range.ts';
 import type { Segment } from '../segment/segment.ts';
@@ -40,7 +40,7 @@ export type CopyEnd = 'done' | 'incomplete' | 'interrupted' | 'differs' | 'tooLa
 /** Where the repair of a segment got stuck, because no other replica could supply a damaged batch. */
 export interface CopyStop {
   /** The file position and offset of the first damaged batch that the repair could not replace. */
-  readonly place: Boundary;
+  readonly place: BatchBoundary;
   /**
    * Set if the repair stopped while fetching from replicas that are compacted differently than this
    * log. `range` is the state of that fetch, and `offset` is the first offset that no replica could
@@ -83,7 +83,7 @@ export class SegmentCopy {
   async run(): Promise<CopyEnd> {
     const { segment, isCurrent } = this.#options;
     const { end } = this.#own;
-    let place: Boundary = { position: 0, offset: segment.baseOffset };
+    let place: BatchBoundary = { position: 0, offset: segment.baseOffset };
     while (place.offset < end.offset) {
       const intact = await this.#own.at(place);
       const batch = intact ?? (await this.#others.at(place));
@@ -92,11 +92,13 @@ export class SegmentCopy {
         if (!this.#hasRoomFor(batch)) return 'tooLarge';
         if (intact === undefined) this.#noteFetched(place.offset, batch);
         if (this.stop === undefined) await this.#add(batch, true);
-        place = after(place, batch);
+        place = boundaryAfter(place, batch);
         continue;
       }
       const triesRange = batch === 'differs' && this.stop === undefined;
-      const next: Boundary | CopyEnd = triesRange ? await this.#copyRange(place) : 'incomplete';
+      const next: BatchBoundary | CopyEnd = triesRange
+        ? await this.#copyRange(place)
+        : 'incomplete';
       if (next === 'incomplete') place = await this.#skip(place);
       else if (typeof next === 'string') return next;
       else place = next;
@@ -110,7 +112,7 @@ export class SegmentCopy {
    * batch equals an intact local batch, which shows that the local file can be trusted again.
    * Returns the position and offset from which to continue copying the local file.
    */
-  async #copyRange(damage: Boundary): Promise<Boundary | CopyEnd> {
+  async #copyRange(damage: BatchBoundary): Promise<BatchBoundary | CopyEnd> {
     const { segment, peers, check, isCurrent, isChangeable } = this.#options;
     const range = (this.range ??= new PeerRange(segment, this.#open, check));
     const intact = this.#own.from(damage);
@@ -137,7 +139,7 @@ export class SegmentCopy {
       if (!this.#hasRoomFor(batch)) return 'tooLarge';
       const baseOffset = baseOffsetAt(batch, 0);
       const found = await ownAt(baseOffset);
-      const isOwn = found !== undefined && isSame(batch, found.batch);
+      const isOwn = found !== undefined && isDamagedCopyOf(batch, found.batch);
       if (!isOwn) this.#noteFetched(offset, batch);
       else if (baseOffset > offset) addRange(this.fetched, offset, baseOffset);
       await this.#add(batch, isOwn);
@@ -164,7 +166,10 @@ export class SegmentCopy {
   #hasRoomFor({ length }: Uint8Array): boolean {
     const { segment, file, space } = this.#options;
     const size = file.sizeBytes + length;
-    return size <= segment.sizeBytes || (size <= SIZE_MAX && space?.hasRoomFor(length) !== false);
+    return (
+      size <= segment.sizeBytes ||
+      (size <= SEGMENT_BYTES_MAX && space?.hasRoomFor(length) !== false)
+    );
   }
 
   async #add(batch: Uint8Array, isOwn: boolean): Promise<void> {
@@ -183,7 +188,7 @@ export class SegmentCopy {
    * Skips the damaged bytes at `place`, and returns the position and offset of the next intact
    * batch. Adds the skipped offsets that no other replica can supply to `missing`.
    */
-  async #skip(place: Boundary): Promise<Boundary> {
+  async #skip(place: BatchBoundary): Promise<BatchBoundary> {
     this.stop ??= { place };
     const next = await this.#own.search({ ...place, position: place.position + 1 });
     const missing = await this.#others.missing({ from: place.offset, to: next.offset });

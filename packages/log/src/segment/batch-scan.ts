@@ -9,8 +9,8 @@ import type { BatchHeader } from '@relevo/record/batch-header';
 import { verifyCrc } from '@relevo/record/validate';
 import type { Crc32c, DiskFile } from '@relevo/base/ports';
 import { markerOf, mayBeMarker } from './markers.ts';
-import type { Marker } from './markers.ts';
-import { PAUSE, SHORT_READ_BYTES, runNow } from '../files/steps.ts';
+import type { TransactionMarker } from './markers.ts';
+import { YIELD_STEP, SHORT_READ_BYTES, runNow } from '../files/steps.ts';
 import type { Step, Steps } from '../files/steps.ts';
 
 const WINDOW_BYTES = 65_536;
@@ -94,7 +94,11 @@ export interface ScanEnd {
   readonly error?: BatchError;
 }
 
-type Visit = (header: BatchHeader, position: number, marker: Marker | undefined) => boolean | void;
+type Visit = (
+  header: BatchHeader,
+  position: number,
+  marker: TransactionMarker | undefined,
+) => boolean | void;
 
 /** Like `scanSteps`, but blocking. */
 export const scanBatches = (options: ScanOptions, visit: Visit): ScanEnd =>
@@ -110,7 +114,7 @@ export function* scanSteps(options: ScanOptions, visit: Visit): Steps<ScanEnd> {
   let pausedAt = from;
   while (position < to) {
     if (++batches > PAUSE_BATCHES || (crc32c !== undefined && position - pausedAt >= PAUSE_BYTES)) {
-      yield PAUSE;
+      yield YIELD_STEP;
       batches = 0;
       pausedAt = position;
     }
@@ -125,7 +129,7 @@ export function* scanSteps(options: ScanOptions, visit: Visit): Steps<ScanEnd> {
       throw error;
     }
     const check = crc32c ?? (mayBeMarker(header) ? markerCrc32c : undefined);
-    let marker: Marker | undefined;
+    let marker: TransactionMarker | undefined;
     if (check !== undefined) {
       const size = header.sizeInBytes;
       const rest = window.missing(position, size, readAhead);

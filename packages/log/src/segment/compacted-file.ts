@@ -17,7 +17,7 @@ const BUFFER_BYTES = 2 ** 18;
 const SYNC_BYTES = 2 ** 20;
 
 /** The largest possible segment, in bytes. Positions in a segment are stored as 31-bit numbers. */
-export const SIZE_MAX: number = 2 ** 31 - 1;
+export const SEGMENT_BYTES_MAX: number = 2 ** 31 - 1;
 
 export interface CompactedFileOptions {
   readonly disk: Disk;
@@ -46,16 +46,16 @@ export class CompactedFile {
   /** The modification time that `backdate` has given the file, if it was called. */
   writtenMs: number | undefined;
   /**
-   * By how many bytes the rewritten batches may still grow before the file could exceed `SIZE_MAX`.
+   * By how many bytes the rewritten batches may still grow before the file could exceed `SEGMENT_BYTES_MAX`.
    * A batch can grow because its new timestamp deltas may need more bytes.
    */
-  #room: number;
+  #growthAllowance: number;
   /** The batch that is being compressed, and the later ones that must be written after it. */
   #waiting: Waiting[] = [];
 
   constructor(options: CompactedFileOptions) {
     const { disk, path, baseOffset, indexIntervalBytes } = options;
-    this.#room = SIZE_MAX - options.replacedBytes;
+    this.#growthAllowance = SEGMENT_BYTES_MAX - options.replacedBytes;
     this.path = path;
     this.#disk = disk;
     this.indexes = new SegmentIndexes(baseOffset, indexIntervalBytes);
@@ -70,7 +70,7 @@ export class CompactedFile {
     return this.#firstTimestamp;
   }
 
-  /** Appends a whole batch, which must not change until `settle` resolves. Throws a DiskError. */
+  /** Appends a whole batch, which must not change until `drain` resolves. Throws a DiskError. */
   add(batch: Uint8Array): void {
     if (this.#waiting.length === 0) this.#append(batch);
     else this.#waiting.push({ original: batch, result: undefined });
@@ -79,7 +79,7 @@ export class CompactedFile {
   /** Appends `result`, the compacted form of `original`. Pass a promise if the result is still being compressed. */
   async addChanged(original: Uint8Array, result: Uint8Array | Promise<Uint8Array>): Promise<void> {
     // First write the previous batch, which may still be being compressed.
-    if (this.#waiting.length > 0) await this.settle();
+    if (this.#waiting.length > 0) await this.drain();
     if (result instanceof Promise) {
       this.#waiting.push({ original, result });
       // Avoid an unhandled rejection: if compaction is aborted, this promise is never awaited.
@@ -88,7 +88,7 @@ export class CompactedFile {
   }
 
   /** Resolves when everything that was added is in the file. Rejects with a DiskError. */
-  async settle(): Promise<void> {
+  async drain(): Promise<void> {
     for (const { original, result } of this.#waiting) {
       if (result === undefined) this.#append(original);
       else this.#appendChanged(original, await result);
@@ -100,11 +100,11 @@ export class CompactedFile {
     const growth = result.length - original.length;
     // Compaction can enlarge a batch, by changing its timestamp deltas. If the segment could then
     // exceed its maximum size, keep the uncompacted batch.
-    if (growth > this.#room) {
+    if (growth > this.#growthAllowance) {
       this.#append(original);
       return;
     }
-    this.#room -= growth;
+    this.#growthAllowance -= growth;
     this.#append(result);
   }
 

@@ -13,7 +13,12 @@ import type { Disk } from '@relevo/base/ports';
 import type { Semaphore } from '@relevo/base/semaphore';
 import { parentOf, syncFileNow } from '../files/checkpoint-file.ts';
 import { METADATA_FILE } from '../files/file-names.ts';
-import { isDiskError, noRoomFor, lacksDescriptors, noDescriptors } from '../files/log-error.ts';
+import {
+  isDiskError,
+  diskFullError,
+  lacksDescriptors,
+  noDescriptorsError,
+} from '../files/log-error.ts';
 import type { Segment } from './segment.ts';
 import type { JournalAccount } from '../journal/journal-account.ts';
 import type { JournalRound } from '../journal/journal-round.ts';
@@ -22,9 +27,9 @@ import { retryingOpens } from '../files/descriptor-reserve.ts';
 export interface DurabilityDeps {
   readonly journal?: JournalAccount | undefined;
   /**
-   * Writes the appends that are buffered in memory to the active segment; see `LogParts.writeTail`.
+   * Writes the appends that are buffered in memory to the active segment; see `LogParts.writeBuffered`.
    */
-  readonly writeTail?: (() => void) | undefined;
+  readonly writeBuffered?: (() => void) | undefined;
   /**
    * Records on disk that this log has records, so that its loss would be noticed. It is called
    * after the log's first sync, before those records count as durable.
@@ -101,7 +106,7 @@ export class Durability {
   }
 
   /** Whether the next `run` must sync the log's own files, and not only the journal. */
-  get hasWork(): boolean {
+  get needsFileSync(): boolean {
     return (
       this.#segments.length > 0 || this.#files.length > 0 || this.#namesChanged || this.#mustRelease
     );
@@ -110,7 +115,7 @@ export class Durability {
   /** Whether the log's own files durably hold all its changes, so that they may be closed. */
   get isSettled(): boolean {
     const needsJournal = this.#journaled !== undefined || this.#flushing !== undefined;
-    return !this.hasWork && !this.#isNew && !needsJournal && this.#runEnd <= this.#end;
+    return !this.needsFileSync && !this.#isNew && !needsJournal && this.#runEnd <= this.#end;
   }
 
   /**
@@ -123,7 +128,7 @@ export class Durability {
 
   /** Whether the next append can be made durable by syncing only the shared journal, and none of the log's files. */
   get mayJournal(): boolean {
-    return !this.#isNew && !this.hasWork && this.#deps.journal?.acceptsAppends === true;
+    return !this.#isNew && !this.needsFileSync && this.#deps.journal?.acceptsAppends === true;
   }
 
   /**
@@ -160,7 +165,7 @@ export class Durability {
   releaseJournaledNow(): void {
     const { journal } = this.#deps;
     if (journal?.lastAppend === undefined) return;
-    this.#deps.writeTail?.();
+    this.#deps.writeBuffered?.();
     for (const segment of [this.#flushing, this.#journaled]) {
       if (segment?.isRemoved === false) segment.file().datasyncNow();
     }
@@ -248,7 +253,7 @@ export class Durability {
 
   /** Whether a sync of the journal makes all appends durable, provided that no `run` is in progress. */
   get needsOnlyJournal(): boolean {
-    return this.#journaled !== undefined && !this.hasWork && !this.#isFirst;
+    return this.#journaled !== undefined && !this.needsFileSync && !this.#isFirst;
   }
 
   /** Has `round` sync the log's journal entries. A `run` may begin before the round ends. */
@@ -263,12 +268,12 @@ export class Durability {
 
   /**
    * Syncs all changes of the log so far. `logEnd` is the current log end offset. If it rejects with
-   * the LogError `diskFull` or `noDescriptors`, it can be retried. After any other error, the state on disk is
+   * the LogError `diskFull` or `noDescriptorsError`, it can be retried. After any other error, the state on disk is
    * unknown.
    */
   async run(logEnd: Offset): Promise<void> {
     this.#runEnd = logEnd;
-    let syncsFiles = this.hasWork;
+    let syncsFiles = this.needsFileSync;
     if (!syncsFiles && this.#journaled !== undefined) {
       try {
         await this.#deps.journal?.sync();
@@ -297,14 +302,14 @@ export class Durability {
   }
 
   #notNoted(error: unknown, where: string): unknown {
-    if (lacksDescriptors(error)) return noDescriptors(error);
+    if (lacksDescriptors(error)) return noDescriptorsError(error);
     const what = `an entry for ${this.#directory} in ${where}`;
-    return isDiskError(error, 'FULL') ? noRoomFor(what, error) : error;
+    return isDiskError(error, 'FULL') ? diskFullError(what, error) : error;
   }
 
   async #syncFiles(): Promise<void> {
     const { newLogSlots, journal } = this.#deps;
-    this.#deps.writeTail?.();
+    this.#deps.writeBuffered?.();
     const mustRelease = this.#mustRelease;
     this.#truncatedInRun = this.#truncated.reduce(including, this.#truncatedInRun);
     this.#truncated = NONE;

@@ -26,14 +26,14 @@ import {
   TEMPORARY_SUFFIX,
   offsetFileName,
 } from '../files/file-names.ts';
-import { LogError, isDiskError, lacksDescriptors, noDescriptors } from '../files/log-error.ts';
+import { LogError, isDiskError, lacksDescriptors, noDescriptorsError } from '../files/log-error.ts';
 import type { LogHealth } from './log-health.ts';
 import type { PartitionLogDeps } from './log-types.ts';
 import { deletedDirectory } from '../files/partition-directory.ts';
 import { encodeMetadata, readTopicId, writeTopicId } from '../files/partition-metadata.ts';
 import type { SegmentList } from './segment-list.ts';
 import { JournalBackedFile } from '../journal/journal-backed-file.ts';
-import { assertSpares, removeTreeRetrying } from '../files/descriptor-reserve.ts';
+import { assertSpareDescriptors, removeTreeRetrying } from '../files/descriptor-reserve.ts';
 
 const NOTHING = new Uint8Array(0);
 /**
@@ -88,7 +88,7 @@ export class LogFiles {
     this.#journalBacked = journalBacked;
   }
 
-  get isMade(): boolean {
+  get isCreated(): boolean {
     return this.#isMade;
   }
 
@@ -114,7 +114,7 @@ export class LogFiles {
   prepare(bytes: number): void {
     if (this.#isMade) return;
     if (!this.acceptsNow(bytes)) {
-      this.makeNow();
+      this.createNow();
       return;
     }
     if (this.#journalBacked !== undefined) return;
@@ -130,10 +130,10 @@ export class LogFiles {
     onJournalBacked(account.log.name);
   }
 
-  /** Creates the log's files asynchronously; see `PartitionLog.make`. */
-  make(priority: Priority = 'normal'): Promise<void> {
+  /** Creates the log's files asynchronously; see `PartitionLog.prepareForAppends`. */
+  create(priority: Priority = 'normal'): Promise<void> {
     if (this.#isMade) return Promise.resolve();
-    this.#making ??= this.#make(priority);
+    this.#making ??= this.#create(priority);
     return this.#making;
   }
 
@@ -141,14 +141,14 @@ export class LogFiles {
    * Returns a promise that resolves when the creation of the log's files has ended, or undefined if
    * no files are being created.
    */
-  settled(): Promise<void> | undefined {
+  creationDone(): Promise<void> | undefined {
     return this.#making?.catch(() => undefined);
   }
 
   /**
-   * Creates the files, blocking, if they do not exist. Throws the errors that `make` rejects with.
+   * Creates the files, blocking, if they do not exist. Throws the errors that `create` rejects with.
    */
-  makeNow(): void {
+  createNow(): void {
     if (this.#isMade) return;
     const { directory, topicId, topic, deps, segments } = this.#host;
     try {
@@ -161,9 +161,9 @@ export class LogFiles {
       writeTopicId(deps.disk, directory, topicId, topic);
       segments.active.create();
     } catch (error) {
-      throw this.#notMade(error);
+      throw this.#creationFailed(error);
     }
-    this.#made();
+    this.#created();
   }
 
   /** Call it when the log is closed or deleted, so that files still being created are not used. */
@@ -173,7 +173,7 @@ export class LogFiles {
 
   /** Deletes the log's directory and files; see `PartitionLog.delete`. */
   remove(steps: RemovalSteps): Promise<void> {
-    const making = this.settled();
+    const making = this.creationDone();
     return making === undefined ? this.#remove(steps) : making.then(() => this.#remove(steps));
   }
 
@@ -213,7 +213,7 @@ export class LogFiles {
     }
   }
 
-  async #make(priority: Priority): Promise<void> {
+  async #create(priority: Priority): Promise<void> {
     const { directory, topicId, topic, deps, segments } = this.#host;
     const { disk, newLogSlots } = deps;
     const own = this.#journalBacked;
@@ -232,11 +232,11 @@ export class LogFiles {
     try {
       await (newLogSlots?.runEagerly(make, priority) ?? make());
     } catch (error) {
-      throw this.#notMade(error);
+      throw this.#creationFailed(error);
     } finally {
       this.#making = undefined;
     }
-    if (own === undefined) this.#made();
+    if (own === undefined) this.#created();
   }
 
   // ------------------------------------------------------------- the files of a journal-backed log
@@ -246,7 +246,7 @@ export class LogFiles {
     const { disk } = deps;
     const aside = directory + TEMPORARY_SUFFIX;
     const segment = asideOf(journalBacked, aside);
-    const { cuts } = journalBacked;
+    const { truncations: cuts } = journalBacked;
     disk.removeTree(aside);
     const content = journalBacked.content();
     const files = new Map([
@@ -263,7 +263,7 @@ export class LogFiles {
       disk.removeTree(aside);
       return;
     }
-    assertSpares(disk);
+    assertSpareDescriptors(disk);
     const [metadata, real] = [
       disk.open(`${aside}/${METADATA_FILE}`, 'existing'),
       disk.open(segment, 'existing'),
@@ -275,9 +275,13 @@ export class LogFiles {
       // Copy the records that were appended during the sync, until the file has the whole log. Give
       // up if the log is truncated meanwhile (`cuts` counts truncations); the copy is retried
       // later.
-      for (let round = 0; !this.#isOver(journalBacked) && journalBacked.cuts === cuts; round++) {
+      for (
+        let round = 0;
+        !this.#isOver(journalBacked) && journalBacked.truncations === cuts;
+        round++
+      ) {
         if (journalBacked.size() === size) {
-          this.#nameIt(journalBacked, real, aside);
+          this.#renameIntoPlace(journalBacked, real, aside);
           isNamed = true;
           return;
         }
@@ -313,7 +317,7 @@ export class LogFiles {
 
   /**
    * Whether the asynchronous copy of a new log from the shared journal to its own files must stop,
-   * because `makeNow` has created the files in the meantime or the log is closed.
+   * because `createNow` has created the files in the meantime or the log is closed.
    */
   #isOver(journalBacked: JournalBackedFile): boolean {
     return this.#isClosed || journalBacked.hasOwnFile;
@@ -337,7 +341,7 @@ export class LogFiles {
       real.write(journalBacked.content(), 0);
       real.datasyncNow();
       disk.syncDirectoryNow(aside);
-      this.#nameIt(journalBacked, real, aside);
+      this.#renameIntoPlace(journalBacked, real, aside);
     } finally {
       if (!journalBacked.hasOwnFile) {
         real?.close();
@@ -350,7 +354,7 @@ export class LogFiles {
    * Renames the temporary directory `aside` to the log's directory, and switches to the segment
    * file in it. Call it when `aside` durably contains the whole log.
    */
-  #nameIt(journalBacked: JournalBackedFile, real: DiskFile, aside: string): void {
+  #renameIntoPlace(journalBacked: JournalBackedFile, real: DiskFile, aside: string): void {
     const { directory, deps, durability } = this.#host;
     deps.disk.rename(aside, directory);
     this.#journalBacked = undefined;
@@ -370,18 +374,18 @@ export class LogFiles {
     this.#isUnsettled = false;
   }
 
-  #made(): void {
+  #created(): void {
     if (this.#isMade || this.#journalBacked !== undefined) return;
     this.#isMade = true;
     this.#host.durability.created();
   }
 
-  #notMade(error: unknown): LogError {
+  #creationFailed(error: unknown): LogError {
     const { directory, deps, health } = this.#host;
     if (error instanceof LogError) return error;
-    if (lacksDescriptors(error)) return noDescriptors(error);
+    if (lacksDescriptors(error)) return noDescriptorsError(error);
     if (!isDiskError(error, 'FULL')) return health.fail('could not create its files', error);
-    deps.space?.exhausted(0);
+    deps.space?.reportNoSpace(0);
     const message = `no room for the files of ${directory}: ${messageOf(error)}`;
     return new LogError('diskFull', message, { cause: error });
   }

@@ -6,7 +6,7 @@ import { messageOf } from '@relevo/base/errors';
 import { DiskError } from '@relevo/base/ports';
 import type { Logger } from '@relevo/base/ports';
 import { BatchError } from '@relevo/record/batch-error';
-import { LogError, isUnreadable, noDescriptors } from '../files/log-error.ts';
+import { LogError, isUnreadable, noDescriptorsError } from '../files/log-error.ts';
 import { ReadFault } from './read-plan.ts';
 
 export interface HealthEvents {
@@ -55,17 +55,17 @@ export class LogHealth {
   }
 
   /** The error to throw if the log is not online. */
-  get refusal(): LogError {
+  get offlineError(): LogError {
     return this.#reason ?? new LogError('closed', `the log in ${this.#directory} is closed`);
   }
 
   assertOnline(): void {
-    if (this.#state !== 'online') throw this.refusal;
+    if (this.#state !== 'online') throw this.offlineError;
   }
 
   /** Throws if an earlier write or sync has failed. A failed read does not prevent writing buffered data. */
   assertWritable(): void {
-    if (this.#hasFailedWrite) throw this.refusal;
+    if (this.#hasFailedWrite) throw this.offlineError;
   }
 
   close(): void {
@@ -94,7 +94,7 @@ export class LogHealth {
   }
 
   /** Takes the log offline if it is damaged, and was kept online only to serve its undamaged records. */
-  giveUp(): void {
+  goOfflineIfDamaged(): void {
     if (this.#damage !== undefined) this.fail('the log is damaged', this.#damage.cause, 'read');
   }
 
@@ -109,7 +109,7 @@ export class LogHealth {
       this.#hasFailedWrite = true;
       this.#events.writeFailed?.();
     }
-    if (this.#state === 'offline') return this.refusal;
+    if (this.#state === 'offline') return this.offlineError;
     const message = `${what}: ${messageOf(cause)}`;
     if (this.#state === 'closed') {
       return new LogError('closed', `the log in ${this.#directory} is closed: ${message}`, {
@@ -136,16 +136,16 @@ export class LogHealth {
       return read();
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
-      if (error.lacksDescriptors) throw noDescriptors(error);
+      if (error.lacksDescriptors) throw noDescriptorsError(error);
       throw this.fail('could not read a segment', error, 'read');
     }
   }
 }
 
 /** The retriable error for a read that has failed although the log is intact. */
-export const tryAgain = (cause: DiskError): LogError =>
+export const retriableReadError = (cause: DiskError): LogError =>
   cause.lacksDescriptors
-    ? noDescriptors(cause)
+    ? noDescriptorsError(cause)
     : new LogError('offline', `${cause.message}: try again`, { cause });
 
 const isDamage = (cause: unknown): boolean =>

@@ -10,7 +10,7 @@ import { BatchError } from '@relevo/record/batch-error';
 import { nextOffsetAt, sizeInBytesAt } from '@relevo/record/batch-header';
 import { LOG_SUFFIX } from '../files/file-names.ts';
 import { LogError, isDiskError } from '../files/log-error.ts';
-import { tryAgain } from './log-health.ts';
+import { retriableReadError } from './log-health.ts';
 import { ReadFault, ReadPlan } from './read-plan.ts';
 import type { ReadRequest } from './read-plan.ts';
 import type { RecentWrites } from '../files/recent-writes.ts';
@@ -42,9 +42,9 @@ export interface ReadHost {
    */
   hasFiles(): boolean;
   /**
-   * Writes the appends that are buffered in memory to the active segment; see `LogParts.writeTail`.
+   * Writes the appends that are buffered in memory to the active segment; see `LogParts.writeBuffered`.
    */
-  writeTail(): void;
+  writeBuffered(): void;
   /** A counter that changes whenever the log is truncated or segments are replaced. */
   generation(): number;
   /** Handles damage or a failed read, and returns the error to throw. */
@@ -176,7 +176,7 @@ export class LogReads {
     if (!this.#host.hasFiles()) {
       throw new LogError('offline', `the files in ${directory} are not created yet: try again`);
     }
-    if (segment.isActive) this.#host.writeTail();
+    if (segment.isActive) this.#host.writeBuffered();
     try {
       return deps.disk.open(segment.path(LOG_SUFFIX), 'readOnly');
     } catch (error) {
@@ -185,7 +185,7 @@ export class LogReads {
       }
       if (!(error instanceof DiskError)) throw error;
       // Too many files may be open. That is not damage, so the log stays online.
-      throw tryAgain(error);
+      throw retriableReadError(error);
     }
   }
 
@@ -284,6 +284,6 @@ export class LogReads {
 
   #readFailed(segment: Segment, error: DiskError): LogError {
     if (!error.lacksDescriptors) return this.#host.damaged('a read failed', error, segment);
-    return tryAgain(error);
+    return retriableReadError(error);
   }
 }

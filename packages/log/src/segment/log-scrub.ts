@@ -28,7 +28,7 @@ import { LogError, isDiskError, lacksDescriptors } from '../files/log-error.ts';
 import { ReadFault } from './read-plan.ts';
 import type { SegmentList } from './segment-list.ts';
 import type { Segment } from './segment.ts';
-import { NO_PACE, runInSlices } from '../files/steps.ts';
+import { NEVER_YIELD, runInSlices } from '../files/steps.ts';
 import { validateStoredBatch } from './stored-batch.ts';
 import type { BatchCheck } from './stored-batch.ts';
 
@@ -45,9 +45,9 @@ export interface ScrubHost {
   /** False while the log has no files of its own. */
   hasFiles(): boolean;
   /**
-   * Writes the appends that are buffered in memory to the active segment; see `LogParts.writeTail`.
+   * Writes the appends that are buffered in memory to the active segment; see `LogParts.writeBuffered`.
    */
-  writeTail(): void;
+  writeBuffered(): void;
   /** A counter that changes whenever the log is truncated or segments are replaced. */
   generation(): number;
   /** Reports damage that was found. */
@@ -59,7 +59,7 @@ export interface ScrubHost {
   repairFiles(): Promise<void>;
 }
 
-export interface ScrubbedPiece {
+export interface ScrubbedChunk {
   readonly bytes: number;
   /** The damage that was found, if any. */
   readonly damage: LogError | undefined;
@@ -90,7 +90,7 @@ interface Place {
   byIndex: boolean;
 }
 
-const NOTHING_READ: ScrubbedPiece = { bytes: 0, damage: undefined };
+const NOTHING_READ: ScrubbedChunk = { bytes: 0, damage: undefined };
 
 export class LogScrub {
   readonly #host: ScrubHost;
@@ -124,7 +124,7 @@ export class LogScrub {
    * log offline, unless its owner decides otherwise; then the pass continues with the next segment.
    * One call at a time.
    */
-  async next(maxBytes: number): Promise<ScrubbedPiece> {
+  async next(maxBytes: number): Promise<ScrubbedChunk> {
     if (this.#isDone) return NOTHING_READ;
     let bytes = 0;
     try {
@@ -183,7 +183,7 @@ export class LogScrub {
   async #open(segment: Segment): Promise<Place | undefined> {
     const before = this.#host.generation();
     const stored = segment.hasIndexFiles
-      ? { indexes: await runInSlices(segment.storedIndexes(), NO_PACE) }
+      ? { indexes: await runInSlices(segment.storedIndexes(), NEVER_YIELD) }
       : undefined;
     const { start } = this.#host.range();
     const generation = this.#host.generation();
@@ -218,7 +218,7 @@ export class LogScrub {
    */
   #openFile(segment: Segment): DiskFile | undefined {
     const { disk, logger } = this.#host.deps;
-    if (segment.isActive) this.#host.writeTail();
+    if (segment.isActive) this.#host.writeBuffered();
     try {
       return disk.open(segment.path(LOG_SUFFIX), 'readOnly');
     } catch (error) {
@@ -264,13 +264,13 @@ export class LogScrub {
     }
     place.position = from + at;
     place.atLeast = Math.max(BATCH_OVERHEAD, at === 0 ? sizeInBytesAt(bytes, 0) : 0);
-    if ((place.expected ?? 0) >= upTo) this.#leaveWhole(place);
+    if ((place.expected ?? 0) >= upTo) this.#finishSegment(place);
     else if (end - place.position < BATCH_OVERHEAD)
       this.#fault(place, 'unexpected end of the segment');
   }
 
   /** Finishes a segment that was read to its end, and replaces its indexes if they were wrong. */
-  #leaveWhole({ segment, indexes }: Place): void {
+  #finishSegment({ segment, indexes }: Place): void {
     this.#leave();
     const problem = indexes?.problem();
     if (indexes === undefined || problem === undefined || !segment.hasIndexFiles) return;
@@ -296,7 +296,7 @@ export class LogScrub {
     }
     const isRead = error instanceof DiskError;
     if (!(isRead || error instanceof ReadFault || error instanceof BatchError)) throw error;
-    if (place !== undefined && (isStale || this.#isIndexes(error, place.segment))) {
+    if (place !== undefined && (isStale || this.#rebuildSuspectIndexes(error, place.segment))) {
       this.#queue.unshift(place.segment);
       return undefined;
     }
@@ -308,7 +308,7 @@ export class LogScrub {
    * If a wrong index may have caused the error, rebuilds the indexes and returns true. This is
    * tried once per segment.
    */
-  #isIndexes(error: unknown, segment: Segment): boolean {
+  #rebuildSuspectIndexes(error: unknown, segment: Segment): boolean {
     if (!(error instanceof ReadFault) || !error.byIndex || this.#reindexed.has(segment))
       return false;
     this.#reindexed.add(segment);

@@ -10,7 +10,7 @@ import type { SegmentCache } from './segment-cache.ts';
 import type { Step } from '../files/steps.ts';
 import type { Decompressor } from './time-lookup.ts';
 import type { JournalAccount } from '../journal/journal-account.ts';
-import type { Tails } from '../journal/tails.ts';
+import type { WriteBufferPool } from '../journal/tails.ts';
 import type { JournalBackedFile, JournalBackedMemory } from '../journal/journal-backed-file.ts';
 
 export interface RecoveryOptions {
@@ -45,7 +45,7 @@ export interface RecoveryOptions {
    */
   readonly acceptsLoss?: boolean | undefined;
   /**
-   * If the log does not exist, create its files only at `make` or the first append. Default: false.
+   * If the log does not exist, create its files only at `prepareForAppends` or the first append. Default: false.
    */
   readonly makeLater?: boolean | undefined;
   /** For a new log that has no directory yet: its single segment, loaded into memory from the shared journal. */
@@ -118,7 +118,7 @@ export interface PartitionLogDeps {
 export interface LogJournal {
   readonly account: JournalAccount;
   readonly journalBackedMemory: JournalBackedMemory;
-  readonly tails: Tails;
+  readonly tails: WriteBufferPool;
   /**
    * Called when a new log gets its first records and stores them only in the shared journal,
    * because it has no files of its own yet.

@@ -19,20 +19,20 @@ export const EPOCH_BUMP_VERSION = 2;
 const MARKER_BYTES_MAX = 96;
 
 /** The content of a transaction marker's control record. */
-export interface Marker {
+export interface TransactionMarker {
   readonly result: 'commit' | 'abort';
   readonly coordinatorEpoch: number;
 }
 
 /** A marker that a coordinator wants to append. */
-export interface NewMarker extends Marker {
+export interface NewMarker extends TransactionMarker {
   readonly producerId: number;
   readonly producerEpoch: number;
   readonly transactionVersion: number;
 }
 
 /** A producer's last transaction marker. `coordinatorEpoch` is the highest among all its markers. */
-export interface LastMarker extends Marker {
+export interface LastMarker extends TransactionMarker {
   readonly producerEpoch: number;
   readonly offset: Offset;
   readonly timestamp: number;
@@ -51,7 +51,11 @@ export const mayBeMarker = (header: BatchHeader): boolean =>
  * Decodes the transaction marker at `at`, whose CRC must be valid. Returns undefined if the batch
  * is not a marker.
  */
-export function markerOf(header: BatchHeader, bytes: Uint8Array, at = 0): Marker | undefined {
+export function markerOf(
+  header: BatchHeader,
+  bytes: Uint8Array,
+  at = 0,
+): TransactionMarker | undefined {
   if (!header.isControl || !mayBeMarker(header)) return undefined;
   try {
     const record = decodeControlBatch(bytes, at);

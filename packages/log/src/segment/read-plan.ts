@@ -187,7 +187,7 @@ export class ReadPlan {
       expected = next;
       end += size;
     }
-    if (end > start && expected > from) segment.hint(expected, this.position + end);
+    if (end > start && expected > from) segment.addPositionHint(expected, this.position + end);
     return bytes.subarray(start, end);
   }
 

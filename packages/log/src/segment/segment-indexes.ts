@@ -16,7 +16,7 @@ export type BatchFacts = Pick<
 >;
 
 /** A byte position in a segment at which a batch starts, with the offsets that are expected there. */
-export interface BatchPlace {
+export interface BatchPosition {
   readonly position: number;
   /** True if the wanted batch starts exactly at this file position; false if it may come later in the file. */
   readonly exact: boolean;
@@ -49,7 +49,7 @@ export class SegmentIndexes {
    * Where to start scanning the segment for `offset`: at the last indexed batch that ends at or
    * before it, or else at the start of the segment.
    */
-  placeOf(offset: number): BatchPlace {
+  scanStartOf(offset: number): BatchPosition {
     const at = this.offsets.floor(offset);
     if (at === -1) return { position: 0, exact: false, base: this.offsets.baseOffset };
     const { position, offset: last } = this.offsets.entry(at);

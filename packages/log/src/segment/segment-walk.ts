@@ -3,12 +3,12 @@ import { scanSteps } from './batch-scan.ts';
 import type { ScanOptions } from './batch-scan.ts';
 import { LOG_SUFFIX } from '../files/file-names.ts';
 import { LogError } from '../files/log-error.ts';
-import type { Marker } from './markers.ts';
+import type { TransactionMarker } from './markers.ts';
 import type { Segment } from './segment.ts';
 import type { Steps } from '../files/steps.ts';
 
 /** Builds the error for corruption in synced data. Such data is never truncated automatically. */
-export const corrupt = (place: string, what: string): LogError =>
+export const corruptionError = (place: string, what: string): LogError =>
   new LogError(
     'corrupt',
     `${place} is damaged: ${what}. Nothing was truncated. If there is another in-sync replica, the log is ` +
@@ -23,7 +23,7 @@ export const corrupt = (place: string, what: string): LogError =>
 export function* walkHeaders(
   segment: Segment,
   position: number,
-  visit: (header: BatchHeader, marker: Marker | undefined) => void,
+  visit: (header: BatchHeader, marker: TransactionMarker | undefined) => void,
   checks: Pick<ScanOptions, 'crc32c' | 'markerCrc32c'> = {},
 ): Steps<void> {
   const options = { file: segment.file(), from: position, to: segment.sizeBytes, ...checks };
@@ -31,5 +31,5 @@ export function* walkHeaders(
     visit(header, marker);
   });
   if (end.error === undefined) return;
-  throw corrupt(`${segment.path(LOG_SUFFIX)} at byte ${end.position}`, end.error.message);
+  throw corruptionError(`${segment.path(LOG_SUFFIX)} at byte ${end.position}`, end.error.message);
 }

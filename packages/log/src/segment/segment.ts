@@ -21,19 +21,19 @@ import {
   TIME_INDEX_SUFFIX,
   offsetFileName,
 } from '../files/file-names.ts';
-import type { Gaps } from '../files/gaps.ts';
+import type { CompactionGaps } from '../files/gaps.ts';
 import { LogError, isDiskError } from '../files/log-error.ts';
-import { TailedFile } from '../journal/tailed-file.ts';
-import type { TailOwner } from '../journal/tailed-file.ts';
-import type { Marker } from './markers.ts';
+import { WriteBufferedFile } from '../journal/tailed-file.ts';
+import type { WriteBufferOwner } from '../journal/tailed-file.ts';
+import type { TransactionMarker } from './markers.ts';
 import { OffsetIndex } from './offset-index.ts';
 import { PositionHints } from './position-hints.ts';
 import { lastEpochOf } from '../files/recovery-start.ts';
 import type { RecoveryStart } from '../files/recovery-start.ts';
 import type { SegmentCache } from './segment-cache.ts';
 import { SegmentIndexes } from './segment-indexes.ts';
-import type { BatchFacts, BatchPlace } from './segment-indexes.ts';
-import { PAUSE, readHintSteps, runNow, syncStep } from '../files/steps.ts';
+import type { BatchFacts, BatchPosition } from './segment-indexes.ts';
+import { YIELD_STEP, readHintSteps, runNow, syncStep } from '../files/steps.ts';
 import type { Steps } from '../files/steps.ts';
 import { TimeIndex } from './time-index.ts';
 import type { TimeIndexEntry } from './time-index.ts';
@@ -47,10 +47,10 @@ export interface SegmentOptions {
   readonly baseOffset: Offset;
   readonly indexIntervalBytes: number;
   readonly cache: SegmentCache;
-  readonly gaps: Gaps;
+  readonly gaps: CompactionGaps;
 }
 
-export type AcceptBatch = (header: BatchHeader, marker: Marker | undefined) => boolean;
+export type AcceptBatch = (header: BatchHeader, marker: TransactionMarker | undefined) => boolean;
 
 interface Resumed {
   readonly end: ScanEnd;
@@ -60,7 +60,7 @@ interface Resumed {
 
 export class Segment {
   readonly baseOffset: Offset;
-  readonly gaps: Gaps;
+  readonly gaps: CompactionGaps;
   readonly #disk: Disk;
   readonly #directory: string;
   readonly #indexIntervalBytes: number;
@@ -111,8 +111,8 @@ export class Segment {
     return this.#state === 'removed';
   }
   /** The segment's open file, if it has been wrapped to buffer appends in memory. */
-  get tailed(): TailedFile | undefined {
-    return this.#file instanceof TailedFile ? this.#file : undefined;
+  get bufferedFile(): WriteBufferedFile | undefined {
+    return this.#file instanceof WriteBufferedFile ? this.#file : undefined;
   }
   get indexesChanged(): boolean {
     return this.#indexesChanged;
@@ -124,7 +124,7 @@ export class Segment {
   }
   /** The byte position of the last batch in the offset index. Getting it needs no disk access. */
   get lastIndexedPosition(): number {
-    return this.#indexes?.placeOf(this.#nextOffset - 1).position ?? this.#lastIndexedPosition;
+    return this.#indexes?.scanStartOf(this.#nextOffset - 1).position ?? this.#lastIndexedPosition;
   }
 
   /** The index files exist and are up to date. */
@@ -147,7 +147,7 @@ export class Segment {
    * Returns the maximum timestamp of the segment's first batch, reading it from disk if necessary.
    * If that batch has no timestamp, returns the time of the first write to the segment.
    */
-  beginsMs(nowMs: number): number {
+  firstBatchTimestampMs(nowMs: number): number {
     if (this.#firstTimestamp === undefined) runNow(this.#readFirstTimestamp(this.#sizeBytes));
     const timestamp = this.#firstTimestamp ?? NO_TIMESTAMP;
     return timestamp > NO_TIMESTAMP ? timestamp : (this.#firstWriteMs ??= this.writtenMs(nowMs));
@@ -157,7 +157,7 @@ export class Segment {
    * Returns the segment's maximum timestamp. As in Kafka, falls back to the time of the last write
    * if no record has a non-negative timestamp.
    */
-  endsMs(nowMs: number): number {
+  maxTimestampMs(nowMs: number): number {
     return this.latest?.timestamp ?? this.writtenMs(nowMs);
   }
 
@@ -268,7 +268,7 @@ export class Segment {
     const { baseOffset } = this;
     if (start.baseOffset !== baseOffset || position > this.file().size()) return false;
     const offsets = OffsetIndex.decode(baseOffset, start.offsetIndex, position);
-    yield PAUSE;
+    yield YIELD_STEP;
     const times = TimeIndex.decode(baseOffset, start.timeIndex);
     if (offsets === undefined || times === undefined) return false;
     const indexes = new SegmentIndexes(baseOffset, this.#indexIntervalBytes, { offsets, times });
@@ -336,18 +336,18 @@ export class Segment {
 
   /**
    * Appends complete batches: to the file or, if `owner` is given, to a buffer in memory
-   * (`TailedFile`). Then call `note` for each batch.
+   * (`WriteBufferedFile`). Then call `note` for each batch.
    */
-  write(bytes: Uint8Array, nowMs: number, owner?: TailOwner): void {
+  write(bytes: Uint8Array, nowMs: number, owner?: WriteBufferOwner): void {
     assert(this.#state === 'active', 'only the active segment is written to', {
       base: this.baseOffset,
     });
     this.#pinned = true;
     if (owner === undefined) this.file().write(bytes, this.#sizeBytes);
     else {
-      const tailed = this.tailed ?? new TailedFile(this.file(), owner);
+      const tailed = this.bufferedFile ?? new WriteBufferedFile(this.file(), owner);
       this.#file = tailed;
-      tailed.collect(bytes, this.#sizeBytes);
+      tailed.bufferAppend(bytes, this.#sizeBytes);
     }
     if (this.#sizeBytes === 0) this.#firstWriteMs = nowMs;
     this.#lastWriteMs = nowMs;
@@ -423,12 +423,12 @@ export class Segment {
    * Where to start searching for the batch with `offset`: at the batch itself (`exact`) or before
    * it.
    */
-  locate(offset: Offset): BatchPlace {
+  locate(offset: Offset): BatchPosition {
     const { baseOffset } = this;
     if (offset === baseOffset) return { position: 0, exact: true, base: baseOffset };
     const hint = this.#hints?.find(offset);
     if (hint !== undefined) return { position: hint, exact: true, base: offset };
-    return this.indexes.placeOf(offset);
+    return this.indexes.scanStartOf(offset);
   }
 
   /**
@@ -461,7 +461,7 @@ export class Segment {
   endBelow(offset: Offset, crc32c: Crc32c): Offset {
     // Start the scan at a batch that lies wholly below `offset`, so that it is sure to see the last
     // batch that the truncation keeps.
-    const { position: from, base, last } = this.indexes.placeOf(offset - 1);
+    const { position: from, base, last } = this.indexes.scanStartOf(offset - 1);
     let end = base;
     let isReached = false;
     const options = { file: this.file(), from, to: this.#sizeBytes, crc32c };
@@ -479,7 +479,7 @@ export class Segment {
   }
 
   /** Remembers that a read from `offset` can start at the byte `position`, without a search. */
-  hint(offset: Offset, position: number): void {
+  addPositionHint(offset: Offset, position: number): void {
     (this.#hints ??= new PositionHints()).add(offset, position);
   }
 
@@ -495,7 +495,7 @@ export class Segment {
     const timeBytes = yield* readHintSteps(this.#disk, this.path(TIME_INDEX_SUFFIX));
     if (timeBytes === undefined) return undefined;
     const offsets = OffsetIndex.decode(this.baseOffset, offsetBytes, this.sizeBytes);
-    yield PAUSE;
+    yield YIELD_STEP;
     const times = TimeIndex.decode(this.baseOffset, timeBytes);
     if (offsets === undefined || times === undefined) return undefined;
     // Treat an empty time index as invalid, because its file may have lost its content. This causes
@@ -537,7 +537,7 @@ export class Segment {
   }
 
   /** Reopens the segment's file after the log was idle, and keeps it open for appends. */
-  wake(): void {
+  reopen(): void {
     this.#cache.evict(this);
     this.#file ??= this.#disk.open(this.path(LOG_SUFFIX), 'existing');
     this.#isQuiet = false;

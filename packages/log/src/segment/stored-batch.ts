@@ -13,7 +13,7 @@ import {
 import { int32At, int8At, uint32At } from '@relevo/record/ints';
 import { verifyCrc } from '@relevo/record/validate';
 import type { Crc32c } from '@relevo/base/ports';
-import type { Gaps } from '../files/gaps.ts';
+import type { CompactionGaps } from '../files/gaps.ts';
 
 const OFFSET_BYTES = 8;
 
@@ -54,7 +54,7 @@ export function mayFollow(
   bytes: Uint8Array,
   at: number,
   size: number,
-  gaps: Gaps,
+  gaps: CompactionGaps,
 ): boolean {
   const base = baseOffsetAt(bytes, at);
   const next = nextOffsetAt(bytes, at);

@@ -3,10 +3,10 @@ import { BATCH_OVERHEAD, LOG_OVERHEAD, readBatchHeader } from '@relevo/record/ba
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import { RecordCursor, openRecords } from '@relevo/record/records';
+import { RecordCursor, openRecordCursor } from '@relevo/record/records';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { ReadFault } from './read-plan.ts';
-import type { BatchPlace } from './segment-indexes.ts';
+import type { BatchPosition } from './segment-indexes.ts';
 import type { Segment } from './segment.ts';
 import { validateStoredBatch, mayFollow } from './stored-batch.ts';
 import type { BatchCheck } from './stored-batch.ts';
@@ -103,7 +103,7 @@ async function latestOfBatches(
   const known = segment.indexes.times.below(to);
   const isKnown = known !== undefined && known.offset >= from;
   let found = isKnown ? known.timestamp : -1;
-  const place = segment.indexes.placeOf(isKnown ? to - 1 : from);
+  const place = segment.indexes.scanStartOf(isKnown ? to - 1 : from);
   for await (const { header } of batchesFrom(segment, place, check)) {
     if (header.baseOffset >= to) break;
     if (header.nextOffset > from) found = Math.max(found, header.maxTimestamp);
@@ -120,7 +120,7 @@ interface BatchIn {
 /** Yields a segment's batches from `place` on, after verifying their CRCs and the order of their offsets. */
 async function* batchesFrom(
   segment: Segment,
-  place: BatchPlace,
+  place: BatchPosition,
   check: BatchCheck,
 ): AsyncGenerator<BatchIn, void, undefined> {
   const end = segment.sizeBytes;
@@ -212,5 +212,5 @@ async function recordsOf(
   if (timestampType === 'logAppendTime' && recordCount > lastOffsetDelta) return undefined;
   if (compression === 'none') return new RecordCursor(batch, 0, header);
   if (codecs === undefined) return undefined;
-  return openRecords(batch, 0, codecs, DECOMPRESSED_BYTES_MAX);
+  return openRecordCursor(batch, 0, codecs, DECOMPRESSED_BYTES_MAX);
 }

@@ -32,7 +32,7 @@ import { readJournal } from '../journal/journal-reader.ts';
 import { replay } from '../journal/replay.ts';
 import { withJournal } from './journal-view.ts';
 import type { JournalView } from './journal-view.ts';
-import { knownExtentOf, verifyLog } from './verify-log.ts';
+import { requiredOffsetRangeOf, verifyLog } from './verify-log.ts';
 
 const COPY_BYTES = 2 ** 20;
 const SECTOR_BYTES = 512;
@@ -99,7 +99,7 @@ export function acceptLoss(disk: Disk, root: string, names: readonly string[]): 
 
 function hasDamage({ disk, damaged }: JournalView, directory: string): boolean {
   if (damaged.has(directory) || !disk.exists(directory)) return true;
-  const known = knownExtentOf(disk, directory);
+  const known = requiredOffsetRangeOf(disk, directory);
   return verifyLog({ directory, known }, { disk, crc32c }).damages > 0;
 }
 
@@ -108,7 +108,7 @@ function hasDamage({ disk, damaged }: JournalView, directory: string): boolean {
  * log is damaged, skips the segments below the recovery point, which are already safely on disk.
  */
 function rewrite(disk: Disk, directory: string, isDamaged: boolean): number {
-  const { recoveryPoint } = knownExtentOf(disk, directory);
+  const { recoveryPoint } = requiredOffsetRangeOf(disk, directory);
   const files = disk
     .list(directory)
     .filter(({ name }) => !name.endsWith(DELETED_SUFFIX) && !name.endsWith(TEMPORARY_SUFFIX));

@@ -10,7 +10,7 @@ import {
   SNAPSHOT_SUFFIX,
   TRANSACTION_INDEX_SUFFIX,
   offsetFileName,
-  offsetsOf,
+  fileOffsetsOf,
 } from '../files/file-names.ts';
 import { decodeSnapshotSteps } from '../producers/producer-snapshot.ts';
 import type { StoredSnapshot } from '../producers/producer-snapshot.ts';
@@ -21,7 +21,7 @@ import { runNow } from '../files/steps.ts';
  * Checks a log's producer snapshots, `.txnindex` and `.recovery` files, and yields a path and a
  * message for each problem. Skips `.txnindex` files that end below the offset `neededFrom`.
  */
-export function* validateHints(
+export function* validateAuxiliaryFiles(
   directory: string,
   neededFrom: number,
   { disk, crc32c }: { readonly disk: Disk; readonly crc32c: Crc32c },
@@ -29,7 +29,7 @@ export function* validateHints(
   const pathOf = (at: number, suffix: string): string =>
     `${directory}/${offsetFileName(at, suffix)}`;
   let latest: StoredSnapshot | undefined;
-  for (const at of offsetsOf(disk, directory, SNAPSHOT_SUFFIX)) {
+  for (const at of fileOffsetsOf(disk, directory, SNAPSHOT_SUFFIX)) {
     const path = pathOf(at, SNAPSHOT_SUFFIX);
     const bytes = readFile(disk, path);
     if (bytes === undefined) continue;
@@ -44,7 +44,7 @@ export function* validateHints(
     const what = bytes === undefined ? 'missing' : 'it does not match the producer snapshot';
     yield [path, `${what}; it will be rebuilt from the log at the next start`];
   }
-  for (const at of offsetsOf(disk, directory, RECOVERY_SUFFIX)) {
+  for (const at of fileOffsetsOf(disk, directory, RECOVERY_SUFFIX)) {
     const path = pathOf(at, RECOVERY_SUFFIX);
     const bytes = readFile(disk, path);
     if (bytes === undefined || decodeRecoveryStart(at, bytes, crc32c) !== undefined) continue;

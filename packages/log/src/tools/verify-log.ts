@@ -13,7 +13,7 @@ import type { Crc32c, Disk, DiskFile } from '@relevo/base/ports';
 import { BatchError } from '@relevo/record/batch-error';
 import { BATCH_OVERHEAD, readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
-import { ANY_BATCH, validateBatch } from '@relevo/record/validate';
+import { PERMISSIVE_BATCH_LIMITS, validateBatch } from '@relevo/record/validate';
 import { FileWindow } from '../segment/batch-scan.ts';
 import { readFile } from '../files/checkpoint-file.ts';
 import {
@@ -29,15 +29,15 @@ import {
   TIME_INDEX_SUFFIX,
   TRUNCATION_FILE,
   offsetFileName,
-  offsetsOf,
+  fileOffsetsOf,
 } from '../files/file-names.ts';
-import type { LostLog, NotedLog } from '../directory/durable-logs.ts';
+import type { LostLog, DurableLogEntry } from '../directory/durable-logs.ts';
 import { readFailedLogs } from '../directory/failed-logs.ts';
 import type { FailedLog } from '../directory/failed-logs.ts';
-import { ANYWHERE, readGaps } from '../files/gaps.ts';
-import type { Gaps } from '../files/gaps.ts';
-import { knownExtent } from '../recovery/known-extent.ts';
-import type { KnownExtent } from '../recovery/known-extent.ts';
+import { GAPS_ANYWHERE, readGaps } from '../files/gaps.ts';
+import type { CompactionGaps } from '../files/gaps.ts';
+import { requiredOffsetRange } from '../recovery/known-extent.ts';
+import type { RequiredOffsetRange } from '../recovery/known-extent.ts';
 import { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
 import { readOffsets } from '../directory/offset-checkpoint.ts';
 import type { StoredOffsets } from '../directory/offset-checkpoint.ts';
@@ -49,8 +49,8 @@ import { readTopicId } from '../files/partition-metadata.ts';
 import { readTruncation } from '../recovery/recovery-point.ts';
 import { firstToScan } from '../recovery/recovery.ts';
 import { TimeIndex } from '../segment/time-index.ts';
-import { judgeTail } from '../recovery/torn-tail.ts';
-import { validateHints } from './verify-hints.ts';
+import { classifyInvalidTail } from '../recovery/torn-tail.ts';
+import { validateAuxiliaryFiles } from './verify-hints.ts';
 
 const WINDOW_BYTES = 2 ** 20;
 /** Maximum number of findings listed per log. The rest is only counted. */
@@ -100,7 +100,7 @@ export interface StoredBatch {
 }
 
 /** Reads the checkpoint files to find out which offsets the log in `directory` must contain. */
-export function knownExtentOf(disk: Disk, directory: string): KnownExtent {
+export function requiredOffsetRangeOf(disk: Disk, directory: string): RequiredOffsetRange {
   const slash = directory.lastIndexOf('/');
   const root = directory.slice(0, slash);
   const stored = (file: string): StoredOffsets => readOffsets(disk, `${root}/${file}`);
@@ -110,11 +110,11 @@ export function knownExtentOf(disk: Disk, directory: string): KnownExtent {
   const proof = ({ offsets, unproven }: StoredOffsets): Offset | undefined =>
     unproven.has(name) ? undefined : offsets?.get(name);
   const isTruncated = disk.exists(`${directory}/${TRUNCATION_FILE}`);
-  return knownExtent({
+  return requiredOffsetRange({
     logStart: proof(stored(LOG_STARTS_FILE)),
     recoveryPoint: points?.get(name),
     highWatermark: proof(stored(HIGH_WATERMARKS_FILE)),
-    syncedSegment: offsetsOf(disk, directory, SYNCED_SUFFIX).at(-1),
+    syncedSegment: fileOffsetsOf(disk, directory, SYNCED_SUFFIX).at(-1),
     truncation: isTruncated ? readTruncation(disk, directory) : undefined,
   });
 }
@@ -134,7 +134,7 @@ export function recordedFailure(disk: Disk, directory: string): FailedLog['why']
 
 /** Base offsets of the segments in a directory, in order. */
 export const segmentBases = (disk: Disk, directory: string): Offset[] =>
-  offsetsOf(disk, directory, LOG_SUFFIX);
+  fileOffsetsOf(disk, directory, LOG_SUFFIX);
 
 /**
  * Yields the batches of a segment file, even invalid ones, as long as their headers can be parsed.
@@ -169,7 +169,7 @@ export function* storedBatches(
 
 function errorOf(bytes: Uint8Array, crc32c: Crc32c): BatchError | undefined {
   try {
-    validateBatch(bytes, 0, bytes.length, crc32c, ANY_BATCH);
+    validateBatch(bytes, 0, bytes.length, crc32c, PERMISSIVE_BATCH_LIMITS);
     return undefined;
   } catch (error) {
     if (error instanceof BatchError) return error;
@@ -180,12 +180,12 @@ function errorOf(bytes: Uint8Array, crc32c: Crc32c): BatchError | undefined {
 export interface VerifyOptions {
   readonly directory: string;
   /** What is known about the offsets that the log must contain. By default, nothing is. */
-  readonly known?: KnownExtent;
+  readonly known?: RequiredOffsetRange;
   /**
    * The log's entry in `durable-logs`, the file that lists the logs that have had synced records.
    * Default: unknown.
    */
-  readonly noted?: NotedLog | undefined;
+  readonly noted?: DurableLogEntry | undefined;
   /** Why `failed-logs` lists the log, from `recordedFailure`. Default: none. */
   readonly failure?: FailedLog['why'] | undefined;
   /**
@@ -239,7 +239,7 @@ const NO_FACTS = {
 
 class Verification {
   readonly #directory: string;
-  readonly #known: KnownExtent;
+  readonly #known: RequiredOffsetRange;
   readonly #heldRecords: boolean;
   readonly #notedId: Uuid | undefined;
   readonly #failure: FailedLog['why'] | undefined;
@@ -247,7 +247,7 @@ class Verification {
   readonly #isClosed: boolean;
   readonly #disk: Disk;
   readonly #crc32c: Crc32c;
-  readonly #gaps: Gaps;
+  readonly #gaps: CompactionGaps;
   readonly #findings: Finding[] = [];
   readonly #epochs: LeaderEpochCache = new LeaderEpochCache();
   /**
@@ -268,7 +268,7 @@ class Verification {
 
   constructor(options: VerifyOptions, deps: { readonly disk: Disk; readonly crc32c: Crc32c }) {
     this.#directory = options.directory;
-    this.#known = options.known ?? knownExtent(NO_FACTS);
+    this.#known = options.known ?? requiredOffsetRange(NO_FACTS);
     this.#heldRecords = options.noted !== undefined || this.#known.syncedEnd > 0;
     this.#notedId = options.noted?.topicId;
     this.#failure = options.failure;
@@ -309,7 +309,7 @@ class Verification {
       const message = 'some of its records were only in the journal, and are missing there';
       this.#damage(directory, message);
     }
-    if (this.#gaps.below === ANYWHERE) {
+    if (this.#gaps.below === GAPS_ANYWHERE) {
       this.#note(
         `${directory}/${COMPACTION_FILE}`,
         'damaged: gaps are accepted anywhere in the log',
@@ -318,7 +318,7 @@ class Verification {
     this.#epochFile(endOffset);
     const deps = { disk: this.#disk, crc32c: this.#crc32c };
     const neededFrom = Math.max(bases[0] ?? 0, this.#gaps.compactedTo);
-    for (const [path, message] of validateHints(directory, neededFrom, deps))
+    for (const [path, message] of validateAuxiliaryFiles(directory, neededFrom, deps))
       this.#note(path, message);
     return {
       directory,
@@ -462,7 +462,8 @@ class Verification {
     this.#brokenAt ??= expected;
     const bad = { file, position, fileBytes: file.size(), expected, crc32c: this.#crc32c };
     const isTorn =
-      expected >= this.#known.syncedEnd && judgeTail({ ...bad, gaps: this.#gaps }) === 'torn';
+      expected >= this.#known.syncedEnd &&
+      classifyInvalidTail({ ...bad, gaps: this.#gaps }) === 'torn';
     const what = `the batch at offset ${expected}: ${message}`;
     if (isTorn)
       this.#note(

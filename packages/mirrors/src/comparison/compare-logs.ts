@@ -15,18 +15,18 @@ import { KeyDigest, SECRET_BYTES } from '@relevo/log/compaction/key-digest';
 import { MAGIC_AT, sequenceAfter } from '@relevo/record/batch-header';
 import { decodeControlBatch } from '@relevo/record/control-batch';
 import { verifyCrc } from '@relevo/record/validate';
-import { LastValues } from './last-values.ts';
-import type { Version } from './last-values.ts';
+import { LatestValuesByKey } from './last-values.ts';
+import type { KeyVersion } from './last-values.ts';
 import { LogCursor } from './log-cursor.ts';
-import type { ComparedLog, CursorDeps } from './log-cursor.ts';
+import type { ComparedLog, LogCursorDeps } from './log-cursor.ts';
 
 const SUSPECTS_MAX = 250_000;
 const SLICES_MAX = 1_024;
 const SIDES = ['source', 'copy'] as const;
 const OTHER = { source: 'copy', copy: 'source' } as const;
-export type Side = (typeof SIDES)[number];
+export type ComparisonSide = (typeof SIDES)[number];
 
-export interface Comparison extends Record<Side, ComparedLog> {
+export interface LogComparison extends Record<ComparisonSide, ComparedLog> {
   readonly isCompacted: boolean;
   /**
    * The range of offsets to compare, and how far the current scan of it has come: the offset
@@ -36,7 +36,7 @@ export interface Comparison extends Record<Side, ComparedLog> {
   readonly suspectsMax?: number;
 }
 
-export interface Finding {
+export interface LogDifference {
   /**
    * How sure it is that the logs differ. A `suspected` difference may only be the effect of a
    * compaction that ran between two reads. It is real if a second comparison finds it again.
@@ -47,22 +47,22 @@ export interface Finding {
 
 /** Compares a range of the source's log with its copy. Returns undefined if they are equal. */
 export async function compareLogs(
-  deps: CursorDeps,
-  logs: Comparison,
-): Promise<Finding | undefined> {
+  deps: LogCursorDeps,
+  logs: LogComparison,
+): Promise<LogDifference | undefined> {
   const hash = new KeyDigest(deps.random.bytes(SECRET_BYTES));
   const units = new Uint16Array(hash.digest.buffer);
   const slices = [{ index: 0, count: 1 }];
-  let unknown: Finding | undefined;
+  let unknown: LogDifference | undefined;
   for (const { index, count } of slices) {
     if (count > SLICES_MAX)
       return { kind: 'unknown', text: 'too many keys are compacted on one side only' };
     const keyOf: KeyOf = ({ record, header }) => {
       if (record === undefined || record.keyLength < 0 || header.isControl) return undefined;
-      hash.take(record.bytes, record.keyAt, record.keyAt + record.keyLength);
+      hash.compute(record.bytes, record.keyAt, record.keyAt + record.keyLength);
       return (units[0] ?? 0) % count === index ? String.fromCharCode(...units) : undefined;
     };
-    const found = await new Pass(deps, logs, keyOf).run();
+    const found = await new ComparisonPass(deps, logs, keyOf).run();
     if (found === 'full')
       slices.push({ index, count: 2 * count }, { index: index + count, count: 2 * count });
     else if (found?.kind === 'unknown') unknown = found;
@@ -76,14 +76,14 @@ type KeyOf = (cursor: LogCursor) => string | undefined;
  * A record that one of the two logs lacks. `producerId` is -1 unless the record's transaction is
  * open at the end of the compared range.
  */
-type Missing = Version & { readonly key: string; readonly producerId: number };
+type Missing = KeyVersion & { readonly key: string; readonly producerId: number };
 
-const lacks = (side: Side, offset: number, what = 'record'): string =>
+const lacks = (side: ComparisonSide, offset: number, what = 'record'): string =>
   `offset ${offset}: the ${side} lacks this ${what}`;
 
-class Pass {
-  readonly #deps: CursorDeps;
-  readonly #logs: Comparison;
+class ComparisonPass {
+  readonly #deps: LogCursorDeps;
+  readonly #logs: LogComparison;
   readonly #keyOf: KeyOf;
   /**
    * The keys whose values may differ between the two logs, because only one log has some record
@@ -91,16 +91,21 @@ class Pass {
    */
   readonly #suspects: Map<string, number>;
   readonly #isSecond: boolean;
-  readonly #values = { source: new LastValues(), copy: new LastValues() };
+  readonly #values = { source: new LatestValuesByKey(), copy: new LatestValuesByKey() };
   #sourceRecords = 0;
   #firstMissing: number | undefined;
 
-  constructor(deps: CursorDeps, logs: Comparison, keyOf: KeyOf, keys: readonly string[] = []) {
+  constructor(
+    deps: LogCursorDeps,
+    logs: LogComparison,
+    keyOf: KeyOf,
+    keys: readonly string[] = [],
+  ) {
     [this.#deps, this.#logs, this.#keyOf, this.#isSecond] = [deps, logs, keyOf, keys.length > 0];
     this.#suspects = new Map(keys.map((key) => [key, Infinity]));
   }
 
-  async run(): Promise<Finding | 'full' | undefined> {
+  async run(): Promise<LogDifference | 'full' | undefined> {
     const found = await this.#merge();
     if (found !== undefined) return found;
     const deleted: string[] = [];
@@ -108,7 +113,7 @@ class Pass {
     const late = (await this.#explain('copy', here)) ?? (await this.#explain('source', there));
     if (late !== undefined) return late;
     if (deleted.length > 0 && !this.#isSecond)
-      return new Pass(this.#deps, this.#logs, this.#keyOf, deleted).run();
+      return new ComparisonPass(this.#deps, this.#logs, this.#keyOf, deleted).run();
     const { isCompacted, progress } = this.#logs;
     const wasCompacted = this.#sourceRecords < progress.endOffset - progress.startOffset;
     if (isCompacted || wasCompacted || this.#firstMissing === undefined) return undefined;
@@ -116,7 +121,7 @@ class Pass {
     return { kind: 'unknown', text };
   }
 
-  async #merge(): Promise<Finding | 'full' | undefined> {
+  async #merge(): Promise<LogDifference | 'full' | undefined> {
     const { progress, suspectsMax = SUSPECTS_MAX } = this.#logs;
     const { startOffset: start, endOffset: end } = progress;
     const values = this.#values;
@@ -174,8 +179,8 @@ class Pass {
     this.#sourceRecords += count;
     if (!cursor.header.isControl) this.#logs.progress.records += count;
     const key = this.#suspectAt(cursor);
-    source.note(cursor, key);
-    for (const one of copy.note(cursor, key) ?? (key === undefined ? [] : [key])) {
+    source.track(cursor, key);
+    for (const one of copy.track(cursor, key) ?? (key === undefined ? [] : [key])) {
       // Stop tracking a key once both logs have the same latest record for it. But keep tracking it
       // while an open transaction has written the key: when that commits, its record must be
       // compared with the tracked one to tell which is newer.
@@ -189,7 +194,7 @@ class Pass {
     }
   }
 
-  #noteUnshared(side: Side, cursor: LogCursor): Finding | undefined {
+  #noteUnshared(side: ComparisonSide, cursor: LogCursor): LogDifference | undefined {
     const { offset, header, record } = cursor;
     if (header.isControl && this.#values[OTHER[side]].open.has(header.producerId))
       return { kind: 'suspected', text: lacks(OTHER[side], offset, 'transaction marker') };
@@ -201,7 +206,7 @@ class Pass {
     }
     const key = this.#isSecond ? this.#suspectAt(cursor) : this.#keyOf(cursor);
     if (key !== undefined && !this.#isSecond) this.#suspects.set(key, offset);
-    this.#values[side].note(cursor, key);
+    this.#values[side].track(cursor, key);
     return undefined;
   }
 
@@ -210,7 +215,7 @@ class Pass {
    * other log. A missing tombstone matters only if `side` still has an older value of the key.
    * Where that is unknown, the key is added to `deleted`, to be checked in a second scan.
    */
-  #missingIn(side: Side, deleted: string[]): Missing[] {
+  #missingIn(side: ComparisonSide, deleted: string[]): Missing[] {
     const [own, other] = [this.#values[side], this.#values[OTHER[side]]];
     const missing: Missing[] = [];
     for (const [key, version] of other.committed) {
@@ -233,7 +238,7 @@ class Pass {
    * Checks whether compaction is the reason why one log (`side`) lacks the `missing` records.
    * Returns undefined if so, that is, if each was aborted or has a newer record with the same key.
    */
-  async #explain(side: Side, missing: Missing[]): Promise<Finding | undefined> {
+  async #explain(side: ComparisonSide, missing: Missing[]): Promise<LogDifference | undefined> {
     if (missing.length === 0) return undefined;
     const [log, values, start] = [
       this.#logs[side],
@@ -263,7 +268,7 @@ class Pass {
         const { isControl, producerId } = cursor.header;
         if (cursor.offset >= start) {
           unseen--;
-          values.note(cursor, this.#suspectAt(cursor));
+          values.track(cursor, this.#suspectAt(cursor));
           if (isControl && outcomes.get(producerId) === 'open')
             outcomes.set(producerId, decodeControlBatch(cursor.batch).type);
         }
@@ -292,7 +297,7 @@ const FIELDS = Object.entries<(cursor: LogCursor) => unknown>({
     baseSequence < 0 ? -1 : sequenceAfter(baseSequence, offset - baseOffset),
 });
 
-function differenceOf(source: LogCursor, copy: LogCursor): Finding | undefined {
+function differenceOf(source: LogCursor, copy: LogCursor): LogDifference | undefined {
   const field = FIELDS.find(([, of]) => !isEqual(of(source), of(copy)));
   return field && { kind: 'certain', text: `offset ${copy.offset}: the ${field[0]} differs` };
 }

@@ -6,20 +6,20 @@ import type { BatchHeader } from '@relevo/record/batch-header';
 import { decodeControlBatch } from '@relevo/record/control-batch';
 import type { LogCursor } from './log-cursor.ts';
 
-export interface Version {
+export interface KeyVersion {
   readonly offset: number;
   readonly hasValue: boolean;
 }
 
-const ABSENT: Version = { offset: -1, hasValue: false };
+const ABSENT: KeyVersion = { offset: -1, hasValue: false };
 
-export class LastValues {
-  readonly committed: Map<string, Version> = new Map();
+export class LatestValuesByKey {
+  readonly committed: Map<string, KeyVersion> = new Map();
   /** The last record of each key in the open transactions, by producer id and key. */
-  readonly open: Map<number, Map<string, Version>> = new Map();
+  readonly open: Map<number, Map<string, KeyVersion>> = new Map();
   openVersions = 0;
 
-  of(key: string): Version {
+  of(key: string): KeyVersion {
     return this.committed.get(key) ?? ABSENT;
   }
 
@@ -33,7 +33,7 @@ export class LastValues {
    * when the cursor reaches the commit marker. That call returns the keys which the transaction
    * wrote.
    */
-  note({ header, batch, record }: LogCursor, key?: string): Iterable<string> | undefined {
+  track({ header, batch, record }: LogCursor, key?: string): Iterable<string> | undefined {
     const open = this.#transactionOf(header);
     if (header.isControl) {
       this.open.delete(header.producerId);
@@ -49,7 +49,10 @@ export class LastValues {
     return undefined;
   }
 
-  #transactionOf({ isTransactional, producerId }: BatchHeader): Map<string, Version> | undefined {
+  #transactionOf({
+    isTransactional,
+    producerId,
+  }: BatchHeader): Map<string, KeyVersion> | undefined {
     if (!isTransactional) return undefined;
     if (!this.open.has(producerId)) this.open.set(producerId, new Map());
     return this.open.get(producerId);

@@ -6,12 +6,12 @@ import { readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import { openRecords } from '@relevo/record/records';
+import { openRecordCursor } from '@relevo/record/records';
 import type { RecordCursor } from '@relevo/record/records';
 
 const STEPS_PER_TURN = 1_000;
 
-export interface CursorDeps extends Pick<Ports, 'timers' | 'random' | 'crc32c'> {
+export interface LogCursorDeps extends Pick<Ports, 'timers' | 'random' | 'crc32c'> {
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
 }
 
@@ -32,10 +32,10 @@ export class LogCursor {
   #header: BatchHeader | undefined;
   #unread: Uint8Array = new Uint8Array();
   #steps = 0;
-  readonly #deps: CursorDeps;
+  readonly #deps: LogCursorDeps;
   readonly #range: { log: ComparedLog; start: number; end: number };
 
-  constructor(deps: CursorDeps, log: ComparedLog, start: number, end: number) {
+  constructor(deps: LogCursorDeps, log: ComparedLog, start: number, end: number) {
     this.#deps = deps;
     this.#range = { log, start, end };
   }
@@ -65,7 +65,7 @@ export class LogCursor {
    * start offset.
    */
   async open(): Promise<void> {
-    this.record = await openRecords(this.batch, 0, this.#deps.codecs, DECOMPRESSED_BYTES_MAX);
+    this.record = await openRecordCursor(this.batch, 0, this.#deps.codecs, DECOMPRESSED_BYTES_MAX);
     await this.nextRecord();
   }
 

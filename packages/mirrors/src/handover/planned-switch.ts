@@ -8,17 +8,21 @@ import { sleep } from '@relevo/base/sleep';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { FROZEN_SETTING } from '@relevo/controller/topics/topic-state';
-import { problemOf, refusalText } from '@relevo/domain/passing-states';
+import { problemTextOf, withRetryAdvice } from '@relevo/domain/passing-states';
 import { IncrementalAlterConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import type { MirrorPlan } from '@relevo/rpc/gen/client/mirrors';
-import { finding } from '../copy-support.ts';
-import { whyHalted } from '../link.ts';
-import type { Link } from '../link.ts';
-import { askSource, describeAtSource, NEEDS_RELEVO } from '../moments/ask-source.ts';
-import { deletedCopies } from '../plans.ts';
-import { contextWarnings } from '../topic-contexts.ts';
+import { formatFinding } from '../copy-support.ts';
+import { haltReason } from '../link.ts';
+import type { MirrorLink } from '../link.ts';
+import {
+  sendRelevoRequest,
+  describeAtSource,
+  NEEDS_RELEVO_MESSAGE,
+} from '../moments/ask-source.ts';
+import { deletedCopyWarnings } from '../plans.ts';
+import { schemaContextWarnings } from '../topic-contexts.ts';
 import type { RunningMirror, RunningMirrorDeps } from '../running-mirror.ts';
-import { boundsOf, selectedTopics, whyUnusable } from '../source-topics.ts';
+import { fetchSourceOffsets, selectedTopics, unusableTopicReason } from '../source-topics.ts';
 import { SourceError } from '../source/source.ts';
 
 /** Kafka's codes in IncrementalAlterConfigs. */
@@ -32,7 +36,7 @@ const SCHEMA_ROUNDS = 2;
 const SETTLE_MS = 15_000;
 
 /** Dry run of a switchover to this cluster. With `isAll`, every topic that the mirror selects must exist here. */
-export async function planSwitch(
+export async function planSwitchover(
   deps: RunningMirrorDeps,
   mirror: RunningMirror,
   entries: readonly MirroredTopic[],
@@ -45,7 +49,7 @@ export async function planSwitch(
       topics: [],
       groups: [],
       warnings: [],
-      blockers: [`${NEEDS_RELEVO}: use "relevo mirror promote"`],
+      blockers: [`${NEEDS_RELEVO_MESSAGE}: use "relevo mirror promote"`],
     };
   const names = new Set(entries.map(({ name }) => name));
   const warnings = [
@@ -55,11 +59,11 @@ export async function planSwitch(
   const groups = (await deps.groupOffsets.read(link, names)).map(({ group }) => group);
   const metadata = await link.source.metadata();
   const sources = entries.flatMap(({ name }) => metadata.topics.get(name) ?? []);
-  warnings.push(...(await contextWarnings(deps, link, sources)));
+  warnings.push(...(await schemaContextWarnings(deps, link, sources)));
   const blockers = entries.flatMap((entry) => {
     let why =
-      whyHalted(deps.image(), link, entry) ??
-      whyUnusable(metadata.topics.get(entry.name), entry.sourceTopicId);
+      haltReason(deps.image(), link, entry) ??
+      unusableTopicReason(metadata.topics.get(entry.name), entry.sourceTopicId);
     if (described.get(entry.name)?.isMirrored === true) why ??= 'the source itself only mirrors it';
     return why === undefined ? [] : `topic "${entry.name}": ${why}`;
   });
@@ -68,17 +72,17 @@ export async function planSwitch(
     ? selectedTopics(link, metadata).filter(({ name }) => !known.has(name))
     : [];
   blockers.push(
-    ...finding(
+    ...formatFinding(
       'these topics have no copy yet; try again shortly, or choose others with --topics',
       missing.map(({ name }) => name),
     ),
   );
   if (blockers.length === 0)
     await changeFreeze(link, entries, 'check').catch((error: unknown) =>
-      blockers.push(problemOf(error)),
+      blockers.push(problemTextOf(error)),
     );
 
-  const ends = await boundsOf(
+  const ends = await fetchSourceOffsets(
     link.source,
     entries.flatMap(({ name }) => metadata.topics.get(name) ?? []),
     'latest',
@@ -99,26 +103,26 @@ export async function planSwitch(
     // The missing records may only be waiting for the next sync of schemas. A real switchover would
     // start that sync early, so do not count this delay: wait for the sync, and measure again.
     if (mayCatchUp && rounds-- > 0) {
-      await mirror.schemas.next().catch((error: unknown) => blockers.push(problemOf(error)));
+      await mirror.schemas.next().catch((error: unknown) => blockers.push(problemTextOf(error)));
       untilMs = deps.clock.monotonicMs() + CATCH_UP_MS / SCHEMA_ROUNDS;
       continue;
     }
     blockers.push(
-      ...finding(
+      ...formatFinding(
         `writes would pause for over ${CATCH_UP_MS / 1000} s; wait until these topics have caught up`,
         behind,
       ),
     );
     const reported = reports.flatMap((report) => [...report.problems, ...report.warnings]);
-    if (isAll) reported.push(...deletedCopies(deps, link, metadata));
+    if (isAll) reported.push(...deletedCopyWarnings(deps, link, metadata));
     return { topics, groups, blockers, warnings: [...new Set([...warnings, ...reported])] };
   }
 }
 
 /** Stops writes to the source's topics. Returns their end offsets once pending writes and transactions end. */
-export async function freeze(
+export async function freezeSourceTopics(
   { clock, timers }: RunningMirrorDeps,
-  link: Link,
+  link: MirrorLink,
   entries: readonly MirroredTopic[],
 ): Promise<ReadonlyMap<string, readonly number[]>> {
   await changeFreeze(link, entries, 'freeze');
@@ -130,7 +134,7 @@ export async function freeze(
     await sleep(timers, POLL_MS)
   ) {
     try {
-      const { topics = [] } = (await askSource(link.source, question)) ?? {};
+      const { topics = [] } = (await sendRelevoRequest(link.source, question)) ?? {};
       const ends = new Map(
         topics.filter((one) => one.isFrozen && one.isSettled).map((one) => [one.name, one.ends]),
       );
@@ -150,20 +154,23 @@ export async function freeze(
  * lifts only blocks that were set before this call, and rejects if this call could not reach the
  * source.
  */
-export async function prepareThaw(
-  link: () => Link,
+export async function prepareUnfreeze(
+  link: () => MirrorLink,
 ): Promise<(entries: readonly MirroredTopic[]) => Promise<void>> {
-  const asked = askSource(link().source, {});
+  const asked = sendRelevoRequest(link().source, {});
   await Promise.allSettled([asked]);
   return async (entries) => {
     const thawAfter = (await asked)?.lastClaim;
     if (thawAfter !== undefined)
-      await askSource(link().source, { topics: entries.map(({ name }) => name), thawAfter });
+      await sendRelevoRequest(link().source, {
+        topics: entries.map(({ name }) => name),
+        thawAfter,
+      });
   };
 }
 
 async function changeFreeze(
-  { source }: Link,
+  { source }: MirrorLink,
   entries: readonly MirroredTopic[],
   change: 'freeze' | 'check',
 ): Promise<void> {
@@ -185,6 +192,6 @@ async function changeFreeze(
   // Mark the error as retriable only in a dry run (`check`). Retrying a real request could make the
   // source's topics read-only after the operator has cancelled the switchover.
   throw new SourceError(
-    change === 'check' ? refusalText(errorCodeOf(failed.errorCode), text) : text,
+    change === 'check' ? withRetryAdvice(errorCodeOf(failed.errorCode), text) : text,
   );
 }

@@ -4,13 +4,13 @@
  * agree.
  */
 import type { Ports } from '@relevo/base/ports';
-import type { Cut } from '@relevo/controller/parts/mirrors';
+import type { TruncationPoint } from '@relevo/controller/parts/mirrors';
 import { isCompacted, topicSettings } from '@relevo/controller/settings/topic-config';
-import { finding, groupBy } from '../copy-support.ts';
-import { offsetsText } from '../leftovers.ts';
-import { boundsOf, settingsOf } from '../source-topics.ts';
-import type { Source } from '../source/source.ts';
-import type { OwnLog } from './stranded-records.ts';
+import { formatFinding, groupBy } from '../copy-support.ts';
+import { formatOffsetCount } from '../leftovers.ts';
+import { fetchSourceOffsets, readSourceTopicSettings } from '../source-topics.ts';
+import type { SourceCluster } from '../source/source.ts';
+import type { LocalLogRange } from './stranded-records.ts';
 
 const WHY_WHOLE = {
   tombstones: 'it was away for over half its delete.retention.ms',
@@ -21,11 +21,11 @@ const WHY_WHOLE = {
 
 interface RejoiningTopic {
   readonly name: string;
-  readonly cut: Cut;
-  readonly logs: readonly OwnLog[];
+  readonly cut: TruncationPoint;
+  readonly logs: readonly LocalLogRange[];
 }
 
-export interface PartitionCourse extends OwnLog {
+export interface PartitionRejoinPlan extends LocalLogRange {
   /** The log is rewound to this offset; -1 leaves it as it is. */
   readonly rewindTo: number;
   /** The offset at which mirroring starts after the local log has been truncated. */
@@ -35,15 +35,15 @@ export interface PartitionCourse extends OwnLog {
 }
 
 interface CourseDeps extends Pick<Ports, 'clock'> {
-  readonly source: Source;
+  readonly source: SourceCluster;
   /** Returns, per partition, the highest offset up to the wanted one to which the log can safely be truncated. */
   readonly reachable: (wanted: readonly number[]) => Promise<readonly number[]>;
 }
 
-export async function courseOf(
+export async function planPartitionRejoin(
   topic: RejoiningTopic,
   deps: CourseDeps,
-): Promise<PartitionCourse[]> {
+): Promise<PartitionRejoinPlan[]> {
   const { cut, logs } = topic;
   const { starts, reasons } = await compareWithSource(topic, deps);
   const wanted = logs.map(({ partition, endOffset }) => {
@@ -67,10 +67,14 @@ export async function courseOf(
  * Returns warnings for a topic that is to become a mirror: which partitions must be copied from
  * scratch, and whether records that never reached the other cluster were already deleted here.
  */
-export function warningsOf(name: string, cut: Cut, course: readonly PartitionCourse[]): string[] {
+export function rejoinWarnings(
+  name: string,
+  cut: TruncationPoint,
+  course: readonly PartitionRejoinPlan[],
+): string[] {
   const whole = course.filter(({ whyWhole }) => whyWhole !== undefined);
   const warnings = groupBy(whole, ({ whyWhole }) => whyWhole).flatMap(([why, all]) =>
-    finding(
+    formatFinding(
       `topic "${name}" is emptied here and copied whole, because ${why}; partitions`,
       all.map(({ partition }) => String(partition)),
     ),
@@ -78,7 +82,7 @@ export function warningsOf(name: string, cut: Cut, course: readonly PartitionCou
   const deleted = countOffsets(course, (log) => [cut.ends[log.partition] ?? 0, log.startOffset]);
   if (deleted > 0)
     warnings.push(
-      `topic "${name}" had ${offsetsText(deleted)} that the source lacks, but retention or a deletion has removed their records here: they cannot be saved`,
+      `topic "${name}" had ${formatOffsetCount(deleted)} that the source lacks, but retention or a deletion has removed their records here: they cannot be saved`,
     );
   const torn = countOffsets(course, ({ partition, startOffset }) => [
     cut.stables[partition] ?? Infinity,
@@ -106,8 +110,8 @@ async function compareWithSource(
   // Do not fail on a topic that the source has deleted: that would block the other topics.
   if (found.every(({ error }) => error === 'UNKNOWN_TOPIC_OR_PARTITION'))
     return { starts: [], reasons: [] };
-  const settings = topicSettings((await settingsOf(source, found))(name).config);
-  const starts = (await boundsOf(source, found, 'earliest')).get(name) ?? [];
+  const settings = topicSettings((await readSourceTopicSettings(source, found))(name).config);
+  const starts = (await fetchSourceOffsets(source, found, 'earliest')).get(name) ?? [];
   // After `delete.retention.ms`, the source may drop tombstones that this cluster has not seen, so
   // their keys would never be deleted here. Copy from scratch if half of that time has passed since
   // the clusters diverged. The other half is left for catching up.
@@ -116,7 +120,9 @@ async function compareWithSource(
   const expires = !isCompacted(settings) && settings.retentionMs >= 0;
   const expiredMs = Math.floor(clock.wallMs() - settings.retentionMs);
   const needed =
-    expires && expiredMs > 0 ? (await boundsOf(source, found, expiredMs)).get(name) : starts;
+    expires && expiredMs > 0
+      ? (await fetchSourceOffsets(source, found, expiredMs)).get(name)
+      : starts;
   const reasons = logs.map(({ partition, startOffset }) => {
     const end = cut.ends[partition] ?? 0;
     if ((starts[partition] ?? 0) > end) return WHY_WHOLE.gap;

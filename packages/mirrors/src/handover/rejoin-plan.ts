@@ -5,27 +5,27 @@
 import { Semaphore } from '@relevo/base/semaphore';
 import { STRANDED_PREFIX } from '@relevo/domain/saved-topics';
 import type { TopicTransition } from '@relevo/controller/mirrors/mirror-changes';
-import { NO_CUT } from '@relevo/controller/mirrors/mirror-moments';
+import { NO_TRUNCATION } from '@relevo/controller/mirrors/mirror-moments';
 import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
-import type { Cut } from '@relevo/controller/parts/mirrors';
+import type { TruncationPoint } from '@relevo/controller/parts/mirrors';
 import { timelineOf } from '@relevo/controller/metadata/topic-image';
 import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
 import { firstTimeline, forkBetween } from '@relevo/domain/timeline';
 import type { MirrorPlan } from '@relevo/rpc/gen/client/mirrors';
 import type { DescribedTopic } from '@relevo/rpc/gen/cluster/mirror-source';
 import { notAdopted } from '../coordinator.ts';
-import { finding } from '../copy-support.ts';
-import { offsetsText } from '../leftovers.ts';
-import type { Link } from '../link.ts';
-import { describeAtSource, NEEDS_RELEVO } from '../moments/ask-source.ts';
-import { planDefinition } from '../plans.ts';
-import type { PlansDeps } from '../plans.ts';
-import { boundsOf, selectedTopics } from '../source-topics.ts';
-import { unlessRefused } from '../source/source.ts';
+import { formatFinding } from '../copy-support.ts';
+import { formatOffsetCount } from '../leftovers.ts';
+import type { MirrorLink } from '../link.ts';
+import { describeAtSource, NEEDS_RELEVO_MESSAGE } from '../moments/ask-source.ts';
+import { planMirrorDefinition } from '../plans.ts';
+import type { MirrorPlansDeps } from '../plans.ts';
+import { fetchSourceOffsets, selectedTopics } from '../source-topics.ts';
+import { undefinedOnApiError } from '../source/source.ts';
 import type { SourceMetadata } from '../source/source.ts';
-import { countOffsets, courseOf, warningsOf } from './rejoin-course.ts';
-import { rewindOffsets } from './rewind-offsets.ts';
-import { savedTopicFor } from './stranded-records.ts';
+import { countOffsets, planPartitionRejoin, rejoinWarnings } from './rejoin-course.ts';
+import { safeTruncationOffsets } from './rewind-offsets.ts';
+import { strandedTopicName } from './stranded-records.ts';
 
 const TOPICS_AT_ONCE = 16;
 
@@ -36,24 +36,30 @@ export interface RejoinPlan extends MirrorPlan {
 type Forecast = Pick<MirrorPlan, 'topics' | 'warnings'>;
 
 export async function planRejoin(
-  deps: PlansDeps,
-  link: Link,
+  deps: MirrorPlansDeps,
+  link: MirrorLink,
   metadata: SourceMetadata,
 ): Promise<RejoinPlan> {
   const image = deps.image();
   const selected = selectedTopics(link, metadata);
   const described = await describeAtSource(link.source, selected);
   if (described === undefined)
-    return { topics: [], groups: [], warnings: [], transitions: [], blockers: [NEEDS_RELEVO] };
+    return {
+      topics: [],
+      groups: [],
+      warnings: [],
+      transitions: [],
+      blockers: [NEEDS_RELEVO_MESSAGE],
+    };
   const own = [...image.topicsById.values()].filter(
     ({ id, name, internal }) => !internal && link.selectsTopic(name) && !readOnlyTopic(image, id),
   );
-  // `planDefinition` skips topics that were mirrored in the past and are writable now. They are to
+  // `planMirrorDefinition` skips topics that were mirrored in the past and are writable now. They are to
   // be mirrored again, so remove them from its metadata, which makes it check them as new topics.
   const mirroredTopics = new Map(
     [...image.mirroredTopics].filter(([, { phase }]) => phase !== 'promoted'),
   );
-  const usual = await planDefinition(
+  const usual = await planMirrorDefinition(
     { ...deps, image: () => ({ ...image, mirroredTopics }) },
     link,
     metadata,
@@ -70,11 +76,11 @@ export async function planRejoin(
     .filter((name) => !described.has(name) && !name.startsWith(STRANDED_PREFIX));
   const warnings = [
     ...usual.warnings,
-    ...finding('these topics exist only here, and stay as they are', alone),
+    ...formatFinding('these topics exist only here, and stay as they are', alone),
   ];
   const topics = usual.topics.filter(({ name }) => !image.topicsByName.has(name));
   const transitions: TopicTransition[] = [];
-  const sourceEnds = await boundsOf(link.source, selected, 'latest');
+  const sourceEnds = await fetchSourceOffsets(link.source, selected, 'latest');
   const slots = new Semaphore(TOPICS_AT_ONCE);
   const forecasts: Promise<Forecast>[] = [];
   for (const topic of own) {
@@ -91,7 +97,7 @@ export async function planRejoin(
       warnings.push(
         `topic "${name}" was promoted HERE, and goes back to its old source: unless you are ending a drill, run this command at the other site`,
       );
-    const savedTopic = savedTopicFor({ name, topicId }, deps);
+    const savedTopic = strandedTopicName({ name, topicId }, deps);
     transitions.push({
       topicId,
       sourceTopicId: successor.id,
@@ -108,10 +114,10 @@ export async function planRejoin(
 
 /** Dry run of turning a local topic into a mirror: estimates how much would be fetched and truncated. */
 async function forecast(
-  deps: PlansDeps,
-  { source }: Link,
+  deps: MirrorPlansDeps,
+  { source }: MirrorLink,
   { id, name, partitions }: LiveTopic,
-  cut: Cut,
+  cut: TruncationPoint,
   sourceEnds: readonly number[],
 ): Promise<Forecast> {
   const logs = await Promise.all(
@@ -124,22 +130,25 @@ async function forecast(
   const warnings: string[] = [];
   // Ask the brokers where the logs can be truncated. Older brokers cannot answer: warn and go on.
   const reachable = async (wanted: readonly number[]): Promise<readonly number[]> => {
-    const offsets = await unlessRefused(rewindOffsets(deps, id, wanted, cut));
+    const offsets = await undefinedOnApiError(safeTruncationOffsets(deps, id, wanted, cut));
     if (offsets === undefined)
       warnings.push(
         `topic "${name}" may have to be saved and copied whole: a broker here does not tell how far it has compacted`,
       );
     return offsets ?? wanted;
   };
-  const course = await courseOf({ name, cut, logs }, { source, clock: deps.clock, reachable });
-  warnings.push(...warningsOf(name, cut, course));
+  const course = await planPartitionRejoin(
+    { name, cut, logs },
+    { source, clock: deps.clock, reachable },
+  );
+  warnings.push(...rejoinWarnings(name, cut, course));
   const stranded = countOffsets(course, ({ startOffset, endOffset }, at) => [
     Math.max(startOffset, cut.ends[at] ?? 0),
     endOffset,
   ]);
   if (stranded > 0)
     warnings.push(
-      `topic "${name}" has ${offsetsText(stranded)} that the source lacks: their records move to a topic "${STRANDED_PREFIX}…", unless they are aborted or expire first`,
+      `topic "${name}" has ${formatOffsetCount(stranded)} that the source lacks: their records move to a topic "${STRANDED_PREFIX}…", unless they are aborted or expire first`,
     );
   const shared = countOffsets(course, ({ startOffset, endOffset, copyFrom }, at) => [
     Math.max(startOffset, copyFrom),
@@ -147,7 +156,7 @@ async function forecast(
   ]);
   if (shared > 0)
     warnings.push(
-      `topic "${name}" gets ${offsetsText(shared)} again from the source: the old copy is saved first in a topic "${STRANDED_PREFIX}…", which needs room here`,
+      `topic "${name}" gets ${formatOffsetCount(shared)} again from the source: the old copy is saved first in a topic "${STRANDED_PREFIX}…", which needs room here`,
     );
   const lag = countOffsets(sourceEnds, (end, at) => [course[at]?.copyFrom ?? 0, end]);
   return { topics: [{ name, partitions: sourceEnds.length, lag }], warnings };
@@ -158,8 +167,8 @@ function cutBetween(
   topic: LiveTopic,
   successor: DescribedTopic,
   partitions: number,
-  lastCut: Cut | undefined,
-): Cut | string {
+  lastCut: TruncationPoint | undefined,
+): TruncationPoint | string {
   const [own, timeline] = [timelineOf(topic), successor.timeline ?? firstTimeline(successor.id)];
   if (successor.isMirrored || own.id === timeline.id)
     return 'it is not promoted at the source: switch or fail over there first';
@@ -179,5 +188,5 @@ function cutBetween(
     lastCut.ends.join() === fork.ends.join()
   )
     timeMs = lastCut.timeMs;
-  return { ...NO_CUT, ...fork, timeMs, timeline };
+  return { ...NO_TRUNCATION, ...fork, timeMs, timeline };
 }

@@ -14,13 +14,13 @@ import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { pointerOf } from '@relevo/controller/parts/archive';
-import type { Cut } from '@relevo/controller/parts/mirrors';
+import type { TruncationPoint } from '@relevo/controller/parts/mirrors';
 import { ReplicationService as methods } from '@relevo/rpc/gen/cluster/replication';
 import type { BrokerCalls } from '../broker-services.ts';
 
 const DEADLINE_MS = 5_000;
 
-export interface RewindOffsetsDeps {
+export interface TruncationOffsetsDeps {
   readonly image: () => ClusterImage;
   readonly brokerCalls: BrokerCalls;
 }
@@ -30,11 +30,11 @@ export interface RewindOffsetsDeps {
  * a lower one. In both lists, -1 means no truncation. Retry if it rejects. The topic must be
  * waiting for its truncation, except in a dry run, for which `plannedCut` is given.
  */
-export async function rewindOffsets(
-  deps: RewindOffsetsDeps,
+export async function safeTruncationOffsets(
+  deps: TruncationOffsetsDeps,
   topicId: Uuid,
   wanted: readonly number[],
-  plannedCut?: Cut,
+  plannedCut?: TruncationPoint,
 ): Promise<number[]> {
   const image = deps.image();
   const [entry, topic] = [image.mirroredTopics.get(topicId), image.topicsById.get(topicId)];

@@ -6,59 +6,60 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { Semaphore } from '@relevo/base/semaphore';
-import { NO_CUT } from '@relevo/controller/mirrors/mirror-moments';
+import { NO_TRUNCATION } from '@relevo/controller/mirrors/mirror-moments';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type {
-  Cut,
+  TruncationPoint,
   MirroredTopic,
   MirrorEntry,
   MirrorPhase,
 } from '@relevo/controller/parts/mirrors';
 import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
-import { problemOf } from '@relevo/domain/passing-states';
+import { problemTextOf } from '@relevo/domain/passing-states';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
-import { abridged, finding, groupBy } from '../copy-support.ts';
-import type { Link } from '../link.ts';
-import type { MetadataChanges } from '../metadata-changes.ts';
-import { keepFirstMoment } from '../moments/first-moment.ts';
-import type { FirstMomentDeps } from '../moments/first-moment.ts';
-import { readState } from '../moments/stored-state.ts';
+import { abridgedList, formatFinding, groupBy } from '../copy-support.ts';
+import type { MirrorLink } from '../link.ts';
+import type { MirrorMetadataWriter } from '../metadata-changes.ts';
+import { saveFirstFailoverPoint } from '../moments/first-moment.ts';
+import type { FirstFailoverPointDeps } from '../moments/first-moment.ts';
+import { readMirroredState } from '../moments/stored-state.ts';
 import type { StateImport } from '../state/state-import.ts';
-import type { ClusterProgress } from '../status.ts';
-import { courseOf, warningsOf } from './rejoin-course.ts';
-import type { PartitionCourse } from './rejoin-course.ts';
-import { rewindOffsets } from './rewind-offsets.ts';
-import type { RewindOffsetsDeps } from './rewind-offsets.ts';
-import { oldCopiesOf, StrandedRecords } from './stranded-records.ts';
-import type { OwnLog, StrandedRecordsDeps } from './stranded-records.ts';
+import type { MirrorClusterProgress } from '../status.ts';
+import { planPartitionRejoin, rejoinWarnings } from './rejoin-course.ts';
+import type { PartitionRejoinPlan } from './rejoin-course.ts';
+import { safeTruncationOffsets } from './rewind-offsets.ts';
+import type { TruncationOffsetsDeps } from './rewind-offsets.ts';
+import { earlierStrandedTopics, StrandedRecordBackup } from './stranded-records.ts';
+import type { LocalLogRange, StrandedRecordBackupDeps } from './stranded-records.ts';
 
 const PARTITIONS_AT_ONCE = 16;
 const RETRY_MS = 250;
-export const NOTES_MAX = 1_000;
+export const OPERATOR_NOTES_MAX = 1_000;
 
-export interface RewinderDeps extends StrandedRecordsDeps, FirstMomentDeps, RewindOffsetsDeps {
-  readonly changes: MetadataChanges;
+export interface TopicTruncatorDeps
+  extends StrandedRecordBackupDeps, FirstFailoverPointDeps, TruncationOffsetsDeps {
+  readonly changes: MirrorMetadataWriter;
   readonly stateImport: StateImport;
-  readonly progress: () => Promise<ClusterProgress>;
+  readonly progress: () => Promise<MirrorClusterProgress>;
 }
 
 interface Rewound {
   readonly entry: MirroredTopic;
   readonly topic: LiveTopic;
-  readonly cut: Cut;
+  readonly cut: TruncationPoint;
 }
 
-export class Rewinder {
+export class TopicTruncator {
   problems: readonly string[] = [];
-  readonly #link: Link;
-  readonly #deps: RewinderDeps;
+  readonly #link: MirrorLink;
+  readonly #deps: TopicTruncatorDeps;
   readonly #slots = new Semaphore(PARTITIONS_AT_ONCE);
   /** Messages for the operator. They are kept across retries, since a retry may not produce them again. */
   readonly #notes = new Set<string>();
   #dueMs = 0;
 
-  constructor(link: Link, deps: RewinderDeps) {
+  constructor(link: MirrorLink, deps: TopicTruncatorDeps) {
     this.#link = link;
     this.#deps = deps;
   }
@@ -74,7 +75,7 @@ export class Rewinder {
       [this.problems, this.#dueMs] = [[], 0];
     } catch (error) {
       this.problems = [
-        `the logs cannot be rewound yet: ${problemOf(error)}; "relevo mirror failover --as-copied" makes them writable as they are`,
+        `the logs cannot be rewound yet: ${problemTextOf(error)}; "relevo mirror failover --as-copied" makes them writable as they are`,
       ];
       this.#dueMs = clock.monotonicMs() + RETRY_MS;
     }
@@ -85,7 +86,9 @@ export class Rewinder {
     const image = this.#deps.image();
     const all = topicsOfMirror(image, name).flatMap((entry): Rewound[] => {
       const topic = image.topicsById.get(entry.topicId);
-      return topic && entry.phase === phase ? [{ entry, topic, cut: entry.cut ?? NO_CUT }] : [];
+      return topic && entry.phase === phase
+        ? [{ entry, topic, cut: entry.cut ?? NO_TRUNCATION }]
+        : [];
     });
     if (all.length === 0) return;
     const { partitionAt } = await progress();
@@ -111,29 +114,31 @@ export class Rewinder {
       if (phase === 'rewinding' && ends.join() !== cut.ends.join()) short.add(entry.name);
       return { ...entry, cut: { ...cut, ends } };
     });
-    for (const note of finding('these copies have lost records of the moment', [...short]))
+    for (const note of formatFinding('these copies have lost records of the moment', [...short]))
       this.#notes.add(note);
     const moment = image.mirrorMoments.get(name);
     if (phase === 'rejoining') {
       if ([...results.values()].every(({ ends }) => ends.every((end) => end < 0)))
-        await keepFirstMoment(this.#deps, this.#link, { name, changeId }, entries);
+        await saveFirstFailoverPoint(this.#deps, this.#link, { name, changeId }, entries);
       for (const note of await stateImport.forget(this.#link, entries)) this.#notes.add(note);
     } else {
-      const state = moment ? await readState(this.#deps, moment) : new Map<string, Uint8Array>();
+      const state = moment
+        ? await readMirroredState(this.#deps, moment)
+        : new Map<string, Uint8Array>();
       for (const note of await stateImport.apply(this.#link, state, entries)) this.#notes.add(note);
     }
     const isWhole = short.size === 0 && entries.every((one) => one.moment?.isReached !== false);
     const inexact = all.filter(
       ({ cut }) => phase === 'rewinding' && !(cut.isConsistent && isWhole),
     );
-    for (const note of finding(
+    for (const note of formatFinding(
       'if a rejoin had not copied everything again, the missing records are in its old copy',
-      inexact.flatMap(({ topic }) => oldCopiesOf(image, topic)),
+      inexact.flatMap(({ topic }) => earlierStrandedTopics(image, topic)),
     ))
       this.#notes.add(note);
     const topics = all.map((one, at) => {
       const { ends = [], savedRecords = 0 } = results.get(one) ?? {};
-      const notes = at === 0 ? abridged([...this.#notes], NOTES_MAX) : [];
+      const notes = at === 0 ? abridgedList([...this.#notes], OPERATOR_NOTES_MAX) : [];
       // Report a failover as consistent only if records and group offsets were rolled back to the
       // same time. The times can differ if the topic was deleted and restored during the failover.
       const isConsistent =
@@ -162,33 +167,33 @@ export class Rewinder {
     logs: readonly PartitionProgress[],
   ): Promise<{ ends: number[]; savedRecords: number }> {
     const { entry, topic, cut } = one;
-    const savedRecords = await this.#save(new StrandedRecords(topic, cut, this.#deps), logs);
+    const savedRecords = await this.#save(new StrandedRecordBackup(topic, cut, this.#deps), logs);
     if (entry.phase === 'rejoining')
       return { ends: await this.#prepareRejoin(one, logs), savedRecords };
     const wanted = logs.map(({ partition, endOffset }) => {
       const end = cut.ends[partition] ?? 0;
       return end < endOffset ? end : -1;
     });
-    return { ends: await rewindOffsets(this.#deps, topic.id, wanted), savedRecords };
+    return { ends: await safeTruncationOffsets(this.#deps, topic.id, wanted), savedRecords };
   }
 
   /**
    * Prepares a formerly writable topic to become a mirror. Returns the offsets to truncate its logs
    * to, after backing up the records that will have to be fetched again from the source.
    */
-  async #prepareRejoin({ topic, cut }: Rewound, logs: readonly OwnLog[]): Promise<number[]> {
+  async #prepareRejoin({ topic, cut }: Rewound, logs: readonly LocalLogRange[]): Promise<number[]> {
     const { id, name } = topic;
     const deps = {
       clock: this.#deps.clock,
       source: this.#link.source,
-      reachable: (wanted: readonly number[]) => rewindOffsets(this.#deps, id, wanted),
+      reachable: (wanted: readonly number[]) => safeTruncationOffsets(this.#deps, id, wanted),
     };
-    const decide = (): Promise<PartitionCourse[]> =>
-      this.#slots.run(() => courseOf({ name, cut, logs }, deps));
+    const decide = (): Promise<PartitionRejoinPlan[]> =>
+      this.#slots.run(() => planPartitionRejoin({ name, cut, logs }, deps));
     const course = await decide();
     const notes: string[] = [];
     for (const [kind, all] of groupBy(course, ({ whyWhole }) => (whyWhole ? 'whole' : 'tail'))) {
-      const oldCopy = new StrandedRecords(topic, cut, this.#deps, kind);
+      const oldCopy = new StrandedRecordBackup(topic, cut, this.#deps, kind);
       const parts = all.map((log) => ({
         ...log,
         startOffset: Math.max(log.startOffset, log.copyFrom),
@@ -206,12 +211,12 @@ export class Rewinder {
         'OFFSET_NOT_AVAILABLE',
         `the cut of topic "${name}" has moved during its save`,
       );
-    for (const note of [...warningsOf(name, cut, course), ...notes]) this.#notes.add(note);
+    for (const note of [...rejoinWarnings(name, cut, course), ...notes]) this.#notes.add(note);
     return ends;
   }
 
   /** Copies records that will be truncated from these logs to a backup topic. Returns their number. */
-  async #save(records: StrandedRecords, logs: readonly OwnLog[]): Promise<number> {
+  async #save(records: StrandedRecordBackup, logs: readonly LocalLogRange[]): Promise<number> {
     const counts = await allEnded(logs.map((log) => this.#slots.run(() => records.save(log))));
     return counts.reduce((sum, count) => sum + count, 0);
   }

@@ -15,7 +15,7 @@ import { route } from '@relevo/base/ports';
 import type { Ports, Route } from '@relevo/base/ports';
 import { STRANDED_PREFIX } from '@relevo/domain/saved-topics';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { Cut } from '@relevo/controller/parts/mirrors';
+import type { TruncationPoint } from '@relevo/controller/parts/mirrors';
 import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
 import { BatchBuilder } from '@relevo/record/batch-builder';
 import { decodeControlBatch } from '@relevo/record/control-batch';
@@ -23,13 +23,13 @@ import type { PartitionIo } from '@relevo/replicas/partition-io';
 import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type {
   BrokerCalls,
-  Controller,
+  MirrorControllerCalls,
   ImageWaits,
-  Leaders,
+  LeaderCalls,
   LogOffsets,
 } from '../broker-services.ts';
 import { LogCursor } from '../comparison/log-cursor.ts';
-import type { CursorDeps } from '../comparison/log-cursor.ts';
+import type { LogCursorDeps } from '../comparison/log-cursor.ts';
 
 const OFFSET_HEADER = 'relevo-stranded-offset';
 const TRANSACTION_HEADER = 'relevo-stranded-transaction';
@@ -57,17 +57,17 @@ const TIERING = /^(remote\.storage\.enable|local\.retention\.(ms|bytes))$/;
  */
 type OldCopy = 'whole' | 'tail';
 
-export interface StrandedRecordsDeps extends CursorDeps {
+export interface StrandedRecordBackupDeps extends LogCursorDeps {
   readonly image: () => ClusterImage;
   readonly admin: ImageWaits;
-  readonly controller: Controller;
+  readonly controller: MirrorControllerCalls;
   readonly brokerCalls: BrokerCalls;
-  readonly leaders: Leaders;
+  readonly leaders: LeaderCalls;
   readonly offsets: LogOffsets;
 }
 
 /** The offset range of a partition's log in this cluster. */
-export interface OwnLog {
+export interface LocalLogRange {
   readonly partition: number;
   readonly startOffset: number;
   readonly endOffset: number;
@@ -79,7 +79,7 @@ interface Marker {
 }
 
 /** Returns a name for a backup topic that is unique across clusters: `stranded.20261231T120000-3fa9.orders`. */
-export function savedTopicFor(
+export function strandedTopicName(
   { name, topicId }: { readonly name: string; readonly topicId: string },
   { clock, random }: Pick<Ports, 'clock' | 'random'>,
 ): string {
@@ -90,13 +90,13 @@ export function savedTopicFor(
 }
 
 /** Lists the backup topics that were made of this topic before it was truncated to become a mirror. */
-export const oldCopiesOf = (image: ClusterImage, { id, name }: LiveTopic): string[] =>
+export const earlierStrandedTopics = (image: ClusterImage, { id, name }: LiveTopic): string[] =>
   [...image.topicsByName.keys()].filter((one) =>
     [name, id].includes(/^stranded\.(?:whole|tail)\.[^.]+\.(.+)/.exec(one)?.[1] ?? ''),
   );
 
 /** The RPC that appends a batch to a backup topic. To prevent duplicates, the log must end at `baseOffset`. */
-export const saveRoute = (partitions: PartitionIo): Route =>
+export const saveStrandedRoute = (partitions: PartitionIo): Route =>
   route(methods.saveRecords, ({ batch, baseOffset, ...at }) => {
     const options = {
       origin: 'service',
@@ -118,19 +118,24 @@ export const saveRoute = (partitions: PartitionIo): Route =>
   });
 
 /** Copies the records that will be truncated from a topic to a backup topic. Can resume after a crash. */
-export class StrandedRecords {
+export class StrandedRecordBackup {
   readonly savedTopic: string;
   readonly #isOldCopy: boolean;
   readonly #topic: LiveTopic;
-  readonly #cut: Cut;
-  readonly #deps: StrandedRecordsDeps;
+  readonly #cut: TruncationPoint;
+  readonly #deps: StrandedRecordBackupDeps;
   #creation: Promise<void> | undefined;
 
   /**
    * By default, backs up the records that the truncation loses for good. With `oldCopy`, it instead
    * backs up the truncated records that will be fetched again from the other cluster.
    */
-  constructor(topic: LiveTopic, cut: Cut, deps: StrandedRecordsDeps, oldCopy?: OldCopy) {
+  constructor(
+    topic: LiveTopic,
+    cut: TruncationPoint,
+    deps: StrandedRecordBackupDeps,
+    oldCopy?: OldCopy,
+  ) {
     this.savedTopic = oldCopy ? cut.savedTopic.replace('.', `.${oldCopy}.`) : cut.savedTopic;
     this.#isOldCopy = oldCopy !== undefined;
     this.#topic = topic;
@@ -139,7 +144,7 @@ export class StrandedRecords {
   }
 
   /** Backs up one partition, which must get no appends meanwhile. Returns the number of saved records. */
-  async save({ partition, startOffset, endOffset }: OwnLog): Promise<number> {
+  async save({ partition, startOffset, endOffset }: LocalLogRange): Promise<number> {
     const { stables, ends, committed } = this.#cut;
     const [stable, cutEnd] = [stables[partition] ?? 0, ends[partition] ?? 0];
     const start = this.#isOldCopy ? startOffset : Math.max(stable, startOffset);

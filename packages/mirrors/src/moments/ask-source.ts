@@ -1,6 +1,6 @@
 /** Requests to a mirror's source cluster that use Relevo's own extension of the Kafka protocol. */
 import { errorCodeOf } from '@relevo/base/errors';
-import { refusalText } from '@relevo/domain/passing-states';
+import { withRetryAdvice } from '@relevo/domain/passing-states';
 import { MirrorSourceApi } from '@relevo/kafka-protocol/mirror-source-api';
 import {
   SourceAnswerCodec,
@@ -12,14 +12,15 @@ import type {
   SourceAnswer,
   SourceQuestion,
 } from '@relevo/rpc/gen/cluster/mirror-source';
-import { SourceError, UnsupportedApi } from '../source/source.ts';
-import type { Source } from '../source/source.ts';
+import { SourceError, UnsupportedApiError } from '../source/source.ts';
+import type { SourceCluster } from '../source/source.ts';
 
-export const NEEDS_RELEVO = 'the source must be a Relevo cluster with metadata.version 17 or later';
+export const NEEDS_RELEVO_MESSAGE =
+  'the source must be a Relevo cluster with metadata.version 17 or later';
 
 /** Sends a Relevo-specific request to the source. Returns undefined if the source is Kafka or an older Relevo. */
-export async function askSource(
-  source: Source,
+export async function sendRelevoRequest(
+  source: SourceCluster,
   question: Partial<SourceQuestion>,
   node: number | 'any' = 'any',
 ): Promise<SourceAnswer | undefined> {
@@ -38,18 +39,18 @@ export async function askSource(
     // A request to unblock writes to the source's topics (a "thaw") must not be retried: a new
     // switchover may have blocked them again meanwhile. So do not mark its error as retriable.
     const isThaw = question.thawAfter !== undefined;
-    throw new SourceError(isThaw ? text : refusalText(errorCodeOf(errorCode), text));
+    throw new SourceError(isThaw ? text : withRetryAdvice(errorCodeOf(errorCode), text));
   } catch (error) {
-    if (error instanceof UnsupportedApi) return undefined;
+    if (error instanceof UnsupportedApiError) return undefined;
     throw error;
   }
 }
 
 /** Returns Relevo-specific details of the source's topics. Undefined if the source is Kafka or an older Relevo. */
 export async function describeAtSource(
-  source: Source,
+  source: SourceCluster,
   topics: readonly { readonly name: string }[],
 ): Promise<ReadonlyMap<string, DescribedTopic> | undefined> {
-  const answer = await askSource(source, { topics: topics.map(({ name }) => name) });
+  const answer = await sendRelevoRequest(source, { topics: topics.map(({ name }) => name) });
   return answer && new Map(answer.topics.map((one) => [one.name, one]));
 }

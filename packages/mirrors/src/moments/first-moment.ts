@@ -12,26 +12,26 @@ import { NO_MOMENT } from '@relevo/controller/mirrors/mirror-moments';
 import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic, MirrorEntry } from '@relevo/controller/parts/mirrors';
 import { timelineOf } from '@relevo/controller/metadata/topic-image';
-import type { Link } from '../link.ts';
-import type { MetadataChanges } from '../metadata-changes.ts';
-import { readOwnState } from '../state/own-state.ts';
-import type { OwnStateDeps } from '../state/own-state.ts';
-import type { SourceMoments } from './source-moments.ts';
-import { StateWriter } from './stored-state.ts';
+import type { MirrorLink } from '../link.ts';
+import type { MirrorMetadataWriter } from '../metadata-changes.ts';
+import { replayLocalState } from '../state/own-state.ts';
+import type { ReplayLocalStateDeps } from '../state/own-state.ts';
+import type { FailoverPointServer } from './source-moments.ts';
+import { MirroredStateWriter } from './stored-state.ts';
 import type { StoredStateDeps } from './stored-state.ts';
 
-export interface FirstMomentDeps extends OwnStateDeps, StoredStateDeps {
-  readonly changes: MetadataChanges;
-  readonly sourceMoments: SourceMoments;
+export interface FirstFailoverPointDeps extends ReplayLocalStateDeps, StoredStateDeps {
+  readonly changes: MirrorMetadataWriter;
+  readonly sourceMoments: FailoverPointServer;
 }
 
 /**
  * Saves this cluster's end offsets and group state, so that a failover can roll back to them.
  * Idempotent. The logs must get no appends during the call, and must need no truncation.
  */
-export async function keepFirstMoment(
-  deps: FirstMomentDeps,
-  link: Link,
+export async function saveFirstFailoverPoint(
+  deps: FirstFailoverPointDeps,
+  link: MirrorLink,
   { name, changeId }: Pick<MirrorEntry, 'name' | 'changeId'>,
   entries: readonly MirroredTopic[],
 ): Promise<void> {
@@ -43,10 +43,10 @@ export async function keepFirstMoment(
   );
   const hasMoment = before.timeMs === timeMs || (before.timeMs >= 0 && hasOthers);
   if (hasMoment || !entries.every((one) => wasHandedOver(image, one))) return;
-  const own = await deps.sourceMoments.ownMoment(entries.map((one) => one.name));
+  const own = await deps.sourceMoments.localFailoverPoint(entries.map((one) => one.name));
   if (!own.topics.every(({ isSettled }) => isSettled)) return;
-  const state = await readOwnState(deps, link, own, entries);
-  const stored = await new StateWriter(name, deps).write(state).catch((error: unknown) => {
+  const state = await replayLocalState(deps, link, own, entries);
+  const stored = await new MirroredStateWriter(name, deps).write(state).catch((error: unknown) => {
     // If there are too few brokers to store a failover point, start mirroring without one.
     const cause = error instanceof ApiError && error.cause;
     if (!(cause instanceof ApiError && cause.code === 'INVALID_REPLICATION_FACTOR')) throw error;

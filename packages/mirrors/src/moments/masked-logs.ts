@@ -11,8 +11,8 @@ import { sha256Hex } from '@relevo/base/sha256';
 import { nextTurn } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { lastNameOf } from '@relevo/controller/metadata/topic-image';
-import { MASKABLE_TOPICS, applyMask } from '@relevo/coordination/carried/masks';
-import type { Mask } from '@relevo/coordination/carried/masks';
+import { MASKABLE_TOPICS, redactRecord } from '@relevo/coordination/carried/masks';
+import type { RedactionMask } from '@relevo/coordination/carried/masks';
 import { readBatchHeader, writeCrc } from '@relevo/record/batch-header';
 import { RecordCursor } from '@relevo/record/records';
 import { batchesOf, verifyCrc } from '@relevo/record/validate';
@@ -20,24 +20,24 @@ import type { PartitionIo } from '@relevo/replicas/partition-io';
 import { maskedRead } from '@relevo/rpc/gen/cluster/mirror-source';
 import type { MaskedPosition, MaskedRead } from '@relevo/rpc/gen/cluster/mirror-source';
 import type { Access, Caller } from '../broker-services.ts';
-import type { LocalState } from '../state/adoptions.ts';
+import type { LocalCoordinators } from '../state/adoptions.ts';
 
 const PARTITION_BYTES = 256 * 1024;
 const ANSWER_BYTES = 4 * 2 ** 20;
 const POSITIONS_MAX = 200;
 
-export interface MaskedLogsDeps extends Pick<Ports, 'crc32c' | 'timers'> {
+export interface AclFilteredLogsDeps extends Pick<Ports, 'crc32c' | 'timers'> {
   readonly image: () => ClusterImage;
   readonly access: Access;
   readonly partitions: PartitionIo;
-  readonly localState: LocalState;
+  readonly localState: LocalCoordinators;
 }
 
-export class MaskedLogs {
-  readonly #deps: MaskedLogsDeps;
+export class AclFilteredLogs {
+  readonly #deps: AclFilteredLogsDeps;
   readonly #digests = new WeakMap<object, string>();
 
-  constructor(deps: MaskedLogsDeps) {
+  constructor(deps: AclFilteredLogsDeps) {
     this.#deps = deps;
   }
 
@@ -90,7 +90,7 @@ export class MaskedLogs {
     if (read.kind !== 'records') return maskedRead({ isLost: true });
     // Copy the batches before editing them: they may be a view of the log's own buffer.
     const batches = new Uint8Array(read.batches);
-    const mask = await this.#maskOf(caller, topic, position.partition);
+    const mask = await this.#filterFor(caller, topic, position.partition);
     for (const { at, sizeInBytes } of batchesOf(batches)) {
       const header = readBatchHeader(batches, at);
       // Coordinators never compress their records, so a compressed batch is damaged too.
@@ -98,7 +98,7 @@ export class MaskedLogs {
         throw new ApiError('CORRUPT_MESSAGE', `${topic}-${position.partition} has a damaged batch`);
       if (header.isControl) continue;
       for (const cursor = new RecordCursor(batches, at, header); cursor.next();)
-        if (cursor.key) applyMask(mask, topic, { key: cursor.key, value: cursor.value });
+        if (cursor.key) redactRecord(mask, topic, { key: cursor.key, value: cursor.value });
       writeCrc(batches, at, sizeInBytes, crc32c);
     }
     return maskedRead({ batches, highWatermark: read.highWatermark });
@@ -108,7 +108,7 @@ export class MaskedLogs {
    * Builds the filter that hides groups and topics which the caller may not see. Call it after
    * reading the records, so that the metadata used here includes every topic that they mention.
    */
-  async #maskOf(caller: Caller, topic: string, partition: number): Promise<Mask> {
+  async #filterFor(caller: Caller, topic: string, partition: number): Promise<RedactionMask> {
     const { image, access, localState } = this.#deps;
     const stores = topic === SHARE_STATE_TOPIC ? await localState.stores(partition) : [];
     const stored = [...image().storedTopics.values()];
@@ -120,7 +120,8 @@ export class MaskedLogs {
       // Show the share group's records anyway: they reveal only offsets, and the mirror needs their
       // tombstones.
       (name === undefined || access.allows(caller, 'fetch', 'topic', name));
-    const showsQueue: Mask['showsQueue'] = (group, topicId) => shows(group, byId.get(topicId));
+    const showsQueue: RedactionMask['showsQueue'] = (group, topicId) =>
+      shows(group, byId.get(topicId));
     const shown = stores.filter(
       ({ group, topicId }) => byId.has(topicId) && showsQueue(group, topicId),
     );

@@ -22,15 +22,19 @@ import type {
   MirrorMoment,
   TopicMoment,
 } from '@relevo/controller/parts/mirrors';
-import { abridged } from '../copy-support.ts';
-import type { Link } from '../link.ts';
-import type { MetadataChanges } from '../metadata-changes.ts';
+import { abridgedList } from '../copy-support.ts';
+import type { MirrorLink } from '../link.ts';
+import type { MirrorMetadataWriter } from '../metadata-changes.ts';
 import { selectedTopics } from '../source-topics.ts';
-import type { CarriedState, StateChanges } from '../state/source-state.ts';
-import type { ClusterProgress } from '../status.ts';
-import { MomentReader } from './moment-reader.ts';
-import type { Moment, MomentReaderDeps, TopicAtMoment } from './moment-reader.ts';
-import { StateWriter } from './stored-state.ts';
+import type { MirroredState, MirroredStateChanges } from '../state/source-state.ts';
+import type { MirrorClusterProgress } from '../status.ts';
+import { FailoverPointReader } from './moment-reader.ts';
+import type {
+  FailoverPoint,
+  FailoverPointReaderDeps,
+  TopicAtFailoverPoint,
+} from './moment-reader.ts';
+import { MirroredStateWriter } from './stored-state.ts';
 import type { StoredStateDeps } from './stored-state.ts';
 
 const READ_EVERY_MS = 2_000;
@@ -45,25 +49,25 @@ const LATE_AFTER_MS = 30_000;
  */
 const HOLD_MAX_MS = 3600_000;
 
-export interface MomentKeeperDeps extends MomentReaderDeps, StoredStateDeps {
-  readonly changes: MetadataChanges;
-  readonly progress: () => Promise<ClusterProgress>;
+export interface FailoverPointTrackerDeps extends FailoverPointReaderDeps, StoredStateDeps {
+  readonly changes: MirrorMetadataWriter;
+  readonly progress: () => Promise<MirrorClusterProgress>;
 }
 
-interface Pending extends Moment {
+interface Pending extends FailoverPoint {
   /** The names of the topics requested from the source. Any that is missing in `topics` was deleted there. */
   readonly asked: ReadonlySet<string>;
   /** The changes to groups, queues and MQTT sessions since the previous pending failover point. */
-  readonly changes: StateChanges;
+  readonly changes: MirroredStateChanges;
   /** False if a failover cannot use these offsets, because compaction or deletion here may have passed them. */
   readonly isUsable: boolean;
 }
 
-export class MomentKeeper {
-  readonly #link: Link;
-  readonly #deps: MomentKeeperDeps;
-  readonly #reader: MomentReader;
-  readonly #writer: StateWriter;
+export class FailoverPointTracker {
+  readonly #link: MirrorLink;
+  readonly #deps: FailoverPointTrackerDeps;
+  readonly #reader: FailoverPointReader;
+  readonly #writer: MirroredStateWriter;
   readonly #reads = new Semaphore(1);
   /** When `#read` and `#check` run next; Infinity while running. A hanging `#read` does not delay `#check`. */
   readonly #dueMs = { read: 0, check: 0 };
@@ -73,13 +77,13 @@ export class MomentKeeper {
   #reachedMs: number;
   /** When the mirror began to wait for its logs to reach newer offsets of the source; Infinity if it is not waiting. */
   #waitingMs = Infinity;
-  #obstacle = '';
+  #blocker = '';
 
-  constructor(link: Link, deps: MomentKeeperDeps) {
+  constructor(link: MirrorLink, deps: FailoverPointTrackerDeps) {
     this.#link = link;
     this.#deps = deps;
-    this.#reader = new MomentReader(link, deps);
-    this.#writer = new StateWriter(link.name, deps);
+    this.#reader = new FailoverPointReader(link, deps);
+    this.#writer = new MirroredStateWriter(link.name, deps);
     this.#reachedMs = deps.clock.monotonicMs();
   }
 
@@ -87,9 +91,9 @@ export class MomentKeeper {
   get findings(): { readonly problems: readonly string[]; readonly warnings: readonly string[] } {
     const { clock, image } = this.#deps;
     const { warnings } = this.#reader;
-    if (clock.monotonicMs() <= this.#reachedMs + LATE_AFTER_MS || this.#obstacle === '')
+    if (clock.monotonicMs() <= this.#reachedMs + LATE_AFTER_MS || this.#blocker === '')
       return { problems: [], warnings };
-    const late = `there is no recent moment to fail over to: ${this.#obstacle}`;
+    const late = `there is no recent moment to fail over to: ${this.#blocker}`;
     const { timeMs } = image().mirrorMoments.get(this.#link.name) ?? NO_MOMENT;
     return timeMs >= 0 && this.#copied().some(({ moment }) => moment)
       ? { problems: [late], warnings }
@@ -120,7 +124,7 @@ export class MomentKeeper {
       if (nowMs < this.#dueMs[loop]) return;
       this.#dueMs[loop] = Infinity;
       const pauseMs = await work().catch((error: unknown) => {
-        this.#obstacle = messageOf(error);
+        this.#blocker = messageOf(error);
         return RETRY_MS;
       });
       this.#dueMs[loop] = nowMs + pauseMs;
@@ -131,7 +135,7 @@ export class MomentKeeper {
   }
 
   /** Reads the source's share group, consumer group and MQTT state a last time before the mirroring ends. */
-  finalState(topics: readonly MirroredTopic[]): Promise<CarriedState> {
+  finalState(topics: readonly MirroredTopic[]): Promise<MirroredState> {
     return this.#reads.run(async () => {
       await this.#reader.read(
         topics.map(({ name }) => name),
@@ -152,7 +156,7 @@ export class MomentKeeper {
     this.#names = await this.#listNames(mirror);
     const appeared = this.#names.find((name) => !asked.has(name));
     if (appeared !== undefined) {
-      this.#obstacle = `topics keep appearing at the source, such as "${appeared}"`;
+      this.#blocker = `topics keep appearing at the source, such as "${appeared}"`;
       return 0;
     }
     const isUsable = !moment.isExact || entries.every((one) => one.moment || !partOf(moment, one));
@@ -205,7 +209,7 @@ export class MomentKeeper {
           !hasReached(entry, topic, moment, progress)
         );
       });
-      if (behind.length > 0) this.#obstacle = heldBy(behind);
+      if (behind.length > 0) this.#blocker = heldBy(behind);
       return behind.length === 0;
     };
     const passed = this.#pending.splice(
@@ -278,20 +282,20 @@ export class MomentKeeper {
   }
 }
 
-const heldBy = (topics: readonly TopicAtMoment[]): string =>
-  `the copy of ${abridged(topics.map(({ name }) => `"${name}"`)).join(', ')} is missing, stopped or behind; ` +
+const heldBy = (topics: readonly TopicAtFailoverPoint[]): string =>
+  `the copy of ${abridgedList(topics.map(({ name }) => `"${name}"`)).join(', ')} is missing, stopped or behind; ` +
   'let it catch up, or leave it out with "relevo mirror alter --exclude"';
 
 function partOf(
-  { topics }: Moment,
+  { topics }: FailoverPoint,
   { name, sourceTopicId }: MirroredTopic,
-): TopicAtMoment | undefined {
+): TopicAtFailoverPoint | undefined {
   const topic = topics.get(name);
   return topic?.id === sourceTopicId ? topic : undefined;
 }
 
 function offsetsOf(
-  moment: Moment,
+  moment: FailoverPoint,
   entry: MirroredTopic,
   isReached: boolean,
 ): TopicMoment | undefined {
@@ -302,9 +306,9 @@ function offsetsOf(
 /** Whether the local logs have all records up to a failover point, and can still be truncated back to it. */
 function hasReached(
   { topicId, moment: held }: MirroredTopic,
-  { starts, ends }: TopicAtMoment,
-  { isExact }: Moment,
-  { partitionAt }: ClusterProgress,
+  { starts, ends }: TopicAtFailoverPoint,
+  { isExact }: FailoverPoint,
+  { partitionAt }: MirrorClusterProgress,
 ): boolean {
   return ends.every((end, partition) => {
     const heldEnd = held ? (held.ends[partition] ?? 0) : Infinity;
@@ -319,7 +323,7 @@ function hasReached(
   });
 }
 
-const joined = (moments: readonly Pending[]): StateChanges =>
+const joined = (moments: readonly Pending[]): MirroredStateChanges =>
   new Map(moments.flatMap(({ changes }) => [...changes]));
 
 /** Halves a list of failover points. The state changes of each dropped point are merged into the next one. */

@@ -8,58 +8,69 @@ import { bytesEqual } from '@relevo/base/bytes';
 import type { Ports } from '@relevo/base/ports';
 import { MOMENT_TOPICS } from '@relevo/coordination/carried/masks';
 import type { DescribedTopic, SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
-import { finding } from '../copy-support.ts';
-import type { Link } from '../link.ts';
-import { boundsOf } from '../source-topics.ts';
+import { formatFinding } from '../copy-support.ts';
+import type { MirrorLink } from '../link.ts';
+import { fetchSourceOffsets } from '../source-topics.ts';
 import { SourceError } from '../source/source.ts';
-import { readInexactState, SourceState } from '../state/source-state.ts';
-import type { CarriedState, SourceStateDeps, StateChanges } from '../state/source-state.ts';
-import { askSource } from './ask-source.ts';
+import { readStateViaKafkaApi, SourceState } from '../state/source-state.ts';
+import type {
+  MirroredState,
+  SourceStateDeps,
+  MirroredStateChanges,
+} from '../state/source-state.ts';
+import { sendRelevoRequest } from './ask-source.ts';
 
 const FINAL_READS_MAX = 5;
 
-export type MomentReaderDeps = SourceStateDeps &
-  Parameters<typeof readInexactState>[1] &
+export type FailoverPointReaderDeps = SourceStateDeps &
+  Parameters<typeof readStateViaKafkaApi>[1] &
   Pick<Ports, 'clock'>;
 
-export type TopicAtMoment = Pick<DescribedTopic, 'name' | 'id' | 'starts' | 'stables' | 'ends'>;
+export type TopicAtFailoverPoint = Pick<
+  DescribedTopic,
+  'name' | 'id' | 'starts' | 'stables' | 'ends'
+>;
 
-export interface Moment {
+export interface FailoverPoint {
   readonly timeMs: number;
   readonly isExact: boolean;
-  readonly topics: ReadonlyMap<string, TopicAtMoment>;
+  readonly topics: ReadonlyMap<string, TopicAtFailoverPoint>;
   readonly committed: readonly number[];
 }
 
 /** Reads failover points from a mirror's source. Calls must not overlap. */
-export class MomentReader {
+export class FailoverPointReader {
   /** If the source is Relevo but cannot give a consistent snapshot of offsets and groups, these say why. */
   warnings: readonly string[] = [];
-  readonly #link: Link;
-  readonly #deps: MomentReaderDeps;
+  readonly #link: MirrorLink;
+  readonly #deps: FailoverPointReaderDeps;
   #exact: SourceState | undefined;
-  #inexact: CarriedState = new Map();
+  #inexact: MirroredState = new Map();
   #changes = new Map<string, Uint8Array | null>();
 
-  constructor(link: Link, deps: MomentReaderDeps) {
+  constructor(link: MirrorLink, deps: FailoverPointReaderDeps) {
     this.#link = link;
     this.#deps = deps;
   }
 
   /** The source's groups, queues and MQTT sessions as of the last `read`. */
-  get state(): CarriedState {
+  get state(): MirroredState {
     return this.#exact?.state ?? this.#inexact;
   }
 
   /** Returns how `state` has changed since the last call. */
-  takeChanges(): StateChanges {
+  takeChanges(): MirroredStateChanges {
     const changes = this.#changes;
     this.#changes = new Map();
     return changes;
   }
 
-  async read(topics: readonly string[], isFinal: boolean, attempt = 1): Promise<Moment> {
-    const answer = await askSource(this.#link.source, { topics, wantsMoment: true, isFinal });
+  async read(topics: readonly string[], isFinal: boolean, attempt = 1): Promise<FailoverPoint> {
+    const answer = await sendRelevoRequest(this.#link.source, {
+      topics,
+      wantsMoment: true,
+      isFinal,
+    });
     this.warnings = answer ? whyInexact(answer) : [];
     if (answer === undefined || this.warnings.length > 0) return this.#readInexact(topics, answer);
     if (answer.topics.length === 0) throw new SourceError('the source shows none of the topics');
@@ -79,14 +90,17 @@ export class MomentReader {
     return { timeMs: answer.timeMs, isExact, committed, topics: byName(answer.topics) };
   }
 
-  async #readInexact(names: readonly string[], answer: SourceAnswer | undefined): Promise<Moment> {
+  async #readInexact(
+    names: readonly string[],
+    answer: SourceAnswer | undefined,
+  ): Promise<FailoverPoint> {
     const { source } = this.#link;
     const timeMs = this.#deps.clock.wallMs();
-    this.#replaceState(await readInexactState(this.#link, this.#deps, new Set(names), answer));
+    this.#replaceState(await readStateViaKafkaApi(this.#link, this.#deps, new Set(names), answer));
     const found = [...(await source.metadata(names)).topics.values()].filter(
       ({ error }) => error === 'NONE',
     );
-    const ends = await boundsOf(source, found, 'latest');
+    const ends = await fetchSourceOffsets(source, found, 'latest');
     const topics = found.map(({ name, id }) => ({
       name,
       id,
@@ -97,7 +111,7 @@ export class MomentReader {
     return { timeMs, isExact: false, committed: [], topics: byName(topics) };
   }
 
-  #replaceState(next: CarriedState): void {
+  #replaceState(next: MirroredState): void {
     const { state } = this;
     for (const key of state.keys()) if (!next.has(key)) this.#changes.set(key, null);
     for (const [key, value] of next) {
@@ -108,15 +122,15 @@ export class MomentReader {
   }
 }
 
-const byName = (topics: readonly TopicAtMoment[]): Map<string, TopicAtMoment> =>
+const byName = (topics: readonly TopicAtFailoverPoint[]): Map<string, TopicAtFailoverPoint> =>
   new Map(topics.map((one) => [one.name, one]));
 
 const whyInexact = ({ topics, deniedTopics }: SourceAnswer): string[] => [
-  ...finding(
+  ...formatFinding(
     "a failover would not be one moment, because the mirror's user has no --mirror, and lacks the right Read on",
     deniedTopics.filter((name) => MOMENT_TOPICS.includes(name)),
   ),
-  ...finding(
+  ...formatFinding(
     'a failover would not be one moment, because the source itself only mirrors',
     topics.filter(({ isMirrored }) => isMirrored).map(({ name }) => name),
   ),

@@ -9,8 +9,8 @@
  * So all the offsets were current at the same instant. Appends and replication go on meanwhile, but
  * producers' acknowledgements wait for one round trip.
  */
-import { overDistance } from '@relevo/base/distance';
-import type { DistanceDeps } from '@relevo/base/distance';
+import { withConnectLatency } from '@relevo/base/distance';
+import type { ConnectLatencyDeps } from '@relevo/base/distance';
 import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER, uuid, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
@@ -40,14 +40,14 @@ import type {
   MetadataFreshness,
 } from '../broker-services.ts';
 import { groupBy } from '../copy-support.ts';
-import { NEEDS_RELEVO } from './ask-source.ts';
-import { MaskedLogs } from './masked-logs.ts';
-import type { MaskedLogsDeps } from './masked-logs.ts';
+import { NEEDS_RELEVO_MESSAGE } from './ask-source.ts';
+import { AclFilteredLogs } from './masked-logs.ts';
+import type { AclFilteredLogsDeps } from './masked-logs.ts';
 
 const STEP_MS = 2_000;
 
-export interface SourceMomentsDeps
-  extends Pick<Ports, 'clock' | 'random'>, DistanceDeps, MaskedLogsDeps {
+export interface FailoverPointServerDeps
+  extends Pick<Ports, 'clock' | 'random'>, ConnectLatencyDeps, AclFilteredLogsDeps {
   readonly nodeId: BrokerId;
   readonly admin: ImageWaits;
   readonly freshness: MetadataFreshness;
@@ -62,15 +62,15 @@ type Allows = (
   name: string,
 ) => boolean;
 
-export class SourceMoments {
-  readonly #deps: SourceMomentsDeps;
-  readonly #masked: MaskedLogs;
+export class FailoverPointServer {
+  readonly #deps: FailoverPointServerDeps;
+  readonly #masked: AclFilteredLogs;
   /** For each offset snapshot in progress, by id: the function that lets the high watermarks advance again. */
   readonly #holds = new Map<string, () => void>();
 
-  constructor(deps: SourceMomentsDeps) {
+  constructor(deps: FailoverPointServerDeps) {
     this.#deps = deps;
-    this.#masked = new MaskedLogs(deps);
+    this.#masked = new AclFilteredLogs(deps);
   }
 
   routes(): Route[] {
@@ -102,7 +102,7 @@ export class SourceMoments {
   }
 
   /** Takes a snapshot of this cluster's own offsets, after its coordinators have committed pending writes. */
-  ownMoment(topics: readonly string[]): Promise<wire.SourceAnswer> {
+  localFailoverPoint(topics: readonly string[]): Promise<wire.SourceAnswer> {
     return this.#answer(sourceQuestion({ topics, wantsMoment: true, isFinal: true }), () => true);
   }
 
@@ -110,7 +110,7 @@ export class SourceMoments {
     const { freshness, clock } = this.#deps;
     await freshness.untilCurrent();
     const image = this.#deps.image();
-    if (!hasTimelines(image)) throw new ApiError('UNSUPPORTED_VERSION', NEEDS_RELEVO);
+    if (!hasTimelines(image)) throw new ApiError('UNSUPPORTED_VERSION', NEEDS_RELEVO_MESSAGE);
     const topics = topicsNamed(image, question.topics).filter(({ name }) =>
       allows('listOffsets', 'topic', name),
     );
@@ -172,7 +172,9 @@ export class SourceMoments {
     };
     const askAll = (method: typeof methods.holdMoment): Promise<wire.PartitionMarks[]> =>
       Promise.all(
-        leaders.map((id) => brokerCalls.call(id, method, step, overDistance(this.#deps, STEP_MS))),
+        leaders.map((id) =>
+          brokerCalls.call(id, method, step, withConnectLatency(this.#deps, STEP_MS)),
+        ),
       );
     let answers = await askAll(methods.prepareMoment);
     if (holds) {

@@ -8,11 +8,11 @@ import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import { stateIdAt } from '@relevo/controller/mirrors/mirror-moments';
+import { stateSnapshotId } from '@relevo/controller/mirrors/mirror-moments';
 import type { MirrorMoment } from '@relevo/controller/parts/mirrors';
 import { StateEntriesCodec } from '@relevo/rpc/gen/cluster/mirror-peers';
-import type { Chunks } from '../broker-services.ts';
-import type { CarriedState, StateChanges } from '../state/source-state.ts';
+import type { StateChunkStore } from '../broker-services.ts';
+import type { MirroredState, MirroredStateChanges } from '../state/source-state.ts';
 
 const CHUNK_BYTES = 512 * 1024;
 /** A new snapshot is written when the changes since the last snapshot exceed its size by this many bytes. */
@@ -25,12 +25,12 @@ const CHANGES_KEPT_MS = 300_000;
 
 export interface StoredStateDeps extends Pick<Ports, 'clock' | 'random'> {
   readonly image: () => ClusterImage;
-  readonly chunks: Chunks;
+  readonly chunks: StateChunkStore;
 }
 
 type StateRef = Pick<MirrorMoment, 'stateId' | 'stateChunks'>;
 
-export class StateWriter {
+export class MirroredStateWriter {
   readonly #mirror: string;
   readonly #deps: StoredStateDeps;
   readonly #state = new Map<string, Uint8Array>();
@@ -45,7 +45,7 @@ export class StateWriter {
   }
 
   /** Applies the changes to the state, and stores it. If storing fails, the next call includes these changes. */
-  async write(changes: StateChanges): Promise<StateRef> {
+  async write(changes: MirroredStateChanges): Promise<StateRef> {
     const { image, clock, random, chunks } = this.#deps;
     const mirror = this.#mirror;
     apply(this.#state, changes);
@@ -57,7 +57,7 @@ export class StateWriter {
       this.#snapshotDueMs = Math.min(this.#snapshotDueMs, nowMs + CHANGES_KEPT_MS);
     const isInUse = base?.stateId === image().mirrorMoments.get(mirror)?.stateId;
     if (base === undefined || !isInUse || this.#roomBytes < 0 || nowMs >= this.#snapshotDueMs) {
-      base = { stateId: stateIdAt(image(), uuidFromBytes(random.bytes(16))), stateChunks: 0 };
+      base = { stateId: stateSnapshotId(image(), uuidFromBytes(random.bytes(16))), stateChunks: 0 };
       bytes = encode(this.#state);
       [this.#roomBytes, this.#snapshotDueMs] = [bytes.length + SPARE_BYTES, Infinity];
     }
@@ -75,10 +75,10 @@ export class StateWriter {
   }
 }
 
-export async function readState(
+export async function readMirroredState(
   { chunks }: StoredStateDeps,
   { mirror, stateId, stateChunks }: MirrorMoment,
-): Promise<CarriedState> {
+): Promise<MirroredState> {
   const parts = await Promise.all(
     Array.from({ length: stateChunks }, (_, number) => chunks.read({ mirror, stateId, number })),
   );
@@ -91,12 +91,12 @@ export async function readState(
   return state;
 }
 
-const encode = (changes: StateChanges): Uint8Array =>
+const encode = (changes: MirroredStateChanges): Uint8Array =>
   StateEntriesCodec.encode({
     entries: [...changes].map(([key, value]) => ({ key, value: value ?? undefined })),
   });
 
-function apply(state: Map<string, Uint8Array>, changes: StateChanges): void {
+function apply(state: Map<string, Uint8Array>, changes: MirroredStateChanges): void {
   for (const [key, value] of changes) {
     if (value === null) state.delete(key);
     else state.set(key, value);

@@ -1,10 +1,10 @@
 /** Reports client-visible broker settings that differ between the source and this cluster. They are not copied. */
-import { shellWord } from '@relevo/base/shell-words';
+import { quoteForShell } from '@relevo/base/shell-words';
 import { DescribeConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import { describeConfigsRequest } from '@relevo/kafka-protocol/gen/describe-configs-request';
-import { unlessRefused } from '../source/source.ts';
-import type { Source, SourceMetadata } from '../source/source.ts';
-import { command } from './command.ts';
+import { undefinedOnApiError } from '../source/source.ts';
+import type { SourceCluster, SourceMetadata } from '../source/source.ts';
+import { suggestedCommand } from './command.ts';
 
 const BROKER_RESOURCE = 4;
 /** Limits that cause a warning only if they are lower in this cluster than at the source. -1 means no limit. */
@@ -44,17 +44,17 @@ export interface LocalSettings {
 }
 
 /** The settings of one of the source's brokers. A value is null if it is hidden or not set. */
-export type BrokerSettings = ReadonlyMap<string, string | null>;
+export type SourceBrokerSettings = ReadonlyMap<string, string | null>;
 
 /** Reads the settings of one of the source's brokers. The result is empty if the request fails. */
-export async function brokerSettingsOf(
-  source: Source,
+export async function readSourceBrokerSettings(
+  source: SourceCluster,
   { nodes: [node = 0] }: SourceMetadata,
-): Promise<BrokerSettings> {
+): Promise<SourceBrokerSettings> {
   const resources = [
     { resourceType: BROKER_RESOURCE, resourceName: String(node), configurationKeys: null },
   ];
-  const answer = await unlessRefused(
+  const answer = await undefinedOnApiError(
     source.call(node, DescribeConfigsApi, () => describeConfigsRequest({ resources })),
   );
   const settings = new Map(answer?.results[0]?.configs.map(({ name, value }) => [name, value]));
@@ -66,7 +66,7 @@ export async function brokerSettingsOf(
   return settings;
 }
 
-export function settingWarnings(theirs: BrokerSettings, ours: LocalSettings): string[] {
+export function settingWarnings(theirs: SourceBrokerSettings, ours: LocalSettings): string[] {
   const [warnings, changes]: [string[], string[]] = [[], []];
   if (!theirs.has('transaction.max.timeout.ms'))
     warnings.push(
@@ -83,7 +83,7 @@ export function settingWarnings(theirs: BrokerSettings, ours: LocalSettings): st
     if (!ours.accepts(name, there)) warnings.push(`${text}, where it cannot have that value`);
     else if (ours.isChangeable(name)) {
       warnings.push(text);
-      changes.push(shellWord(`${name}=${there}`));
+      changes.push(quoteForShell(`${name}=${there}`));
     } else
       warnings.push(
         `${text}: put "${name}: ${there}" into each broker's configuration, and restart it`,
@@ -93,5 +93,5 @@ export function settingWarnings(theirs: BrokerSettings, ours: LocalSettings): st
   for (const name of LIMITS) compare(name, (there, here) => limitOf(there) > limitOf(here));
   for (const name of CHOICES) compare(name, (there, here) => there !== here);
   compare(MINIMUM, (there, here) => Number(there) < Number(here));
-  return changes.length > 0 ? [...warnings, command('config set', ...changes)] : warnings;
+  return changes.length > 0 ? [...warnings, suggestedCommand('config set', ...changes)] : warnings;
 }

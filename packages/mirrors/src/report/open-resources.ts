@@ -1,29 +1,29 @@
 /** Finds the topics and groups that clients use without an ACL at the source, but could not use here. */
 import { coversName } from '@relevo/base/rights';
 import { shellOption } from '@relevo/base/shell-words';
-import { readRules } from '../acl-copy.ts';
-import type { AclCopyDeps } from '../acl-copy.ts';
-import { chunksOf, finding } from '../copy-support.ts';
-import type { Link } from '../link.ts';
-import { unlessRefused } from '../source/source.ts';
-import type { BrokerSettings, LocalSettings } from './broker-settings.ts';
-import { command } from './command.ts';
+import { readSourceAcls } from '../acl-copy.ts';
+import type { AclSyncDeps } from '../acl-copy.ts';
+import { chunksOf, formatFinding } from '../copy-support.ts';
+import type { MirrorLink } from '../link.ts';
+import { undefinedOnApiError } from '../source/source.ts';
+import type { SourceBrokerSettings, LocalSettings } from './broker-settings.ts';
+import { suggestedCommand } from './command.ts';
 
 const OPEN = 'allow.everyone.if.no.acl.found';
 const RIGHTS_PER_COMMAND = 100;
 
-export interface OpenResourcesDeps extends Pick<AclCopyDeps, 'image' | 'acls'> {
+export interface OpenResourcesDeps extends Pick<AclSyncDeps, 'image' | 'acls'> {
   readonly localSettings: LocalSettings;
 }
 
 export async function openResourceWarnings(
   { image, acls, localSettings }: OpenResourcesDeps,
-  link: Link,
-  theirs: BrokerSettings,
+  link: MirrorLink,
+  theirs: SourceBrokerSettings,
   names: Readonly<Record<'topic' | 'group', readonly string[]>>,
 ): Promise<string[]> {
   if (localSettings.textOf(OPEN) === 'true' || !(acls.isEnforced() || link.options.acls)) return [];
-  const { rules = [], code } = (await unlessRefused(readRules(link))) ?? {};
+  const { rules = [], code } = (await undefinedOnApiError(readSourceAcls(link))) ?? {};
   const hasNoAcls =
     code === 'SECURITY_DISABLED' || (theirs.get('acl.mode') ?? 'enforce') !== 'enforce';
   // The source may allow access to resources without ACLs. Kafka hides the value of that setting,
@@ -49,12 +49,12 @@ export async function openResourceWarnings(
       ? `the source has ${OPEN}=true, so`
       : `if the source has ${OPEN}=true (it does not tell),`;
   return [
-    ...finding(
+    ...formatFinding(
       `${why} everybody may use these there, but nobody here; grant them and any transactional ids to their users, or open them to all with the command`,
       [...topics, ...groups],
     ),
     ...chunksOf(rights, RIGHTS_PER_COMMAND).map((some) =>
-      command("acl allow '*'", ...some.map((one) => shellOption('right', one))),
+      suggestedCommand("acl allow '*'", ...some.map((one) => shellOption('right', one))),
     ),
   ];
 }

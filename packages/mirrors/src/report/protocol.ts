@@ -8,18 +8,18 @@ import {
 import type { ClusterImage } from '@relevo/controller/image';
 import { apiVersionsRequest } from '@relevo/kafka-protocol/gen/api-versions-request';
 import { ApiVersionsApi, FetchApi, MetadataApi } from '@relevo/kafka-protocol/gen/apis';
-import type { Findings, Link } from '../link.ts';
-import { offers } from '../source/connection.ts';
+import type { MirrorFindings, MirrorLink } from '../link.ts';
+import { supportsApiVersion } from '../source/connection.ts';
 import { TOKEN_MECHANISMS } from '../source/login.ts';
 import type { SourceTopic } from '../source/source.ts';
 
 export async function protocolFindings(
   image: ClusterImage,
-  { source }: Link,
+  { source }: MirrorLink,
   topics: readonly SourceTopic[],
-): Promise<Findings> {
+): Promise<MirrorFindings> {
   const { apiKeys } = await source.call('any', ApiVersionsApi, () => apiVersionsRequest(), 0);
-  const checksEpochs = offers(apiKeys, FetchApi, 12);
+  const checksEpochs = supportsApiVersion(apiKeys, FetchApi, 12);
   const warnings: string[] = [];
   if (topics.some(({ id }) => id === ZERO_UUID))
     warnings.push(
@@ -31,7 +31,7 @@ export async function protocolFindings(
     );
   const suitsOldNodes =
     checksEpochs &&
-    offers(apiKeys, MetadataApi, 10) &&
+    supportsApiVersion(apiKeys, MetadataApi, 10) &&
     !TOKEN_MECHANISMS.includes(source.mechanism);
   const blocker = `this source's version or login needs ${METADATA_VERSION} ${TIMELINES_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
   return { warnings, blockers: suitsOldNodes || hasTimelines(image) ? [] : [blocker] };

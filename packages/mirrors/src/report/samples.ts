@@ -6,13 +6,13 @@ import type { Clock } from '@relevo/base/ports';
 import { MAGIC, MAGIC_AT, baseOffsetAt } from '@relevo/record/batch-header';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { endOffsetOf } from '@relevo/record/validate';
-import { finding } from '../copy-support.ts';
-import type { Link } from '../link.ts';
-import { firstSchemaUse } from '../schema-use.ts';
-import { unlessRefused } from '../source/source.ts';
+import { formatFinding } from '../copy-support.ts';
+import type { MirrorLink } from '../link.ts';
+import { firstOffsetNeedingSchema } from '../schema-use.ts';
+import { undefinedOnApiError } from '../source/source.ts';
 import type { SourceTopic } from '../source/source.ts';
 import type { LocalSettings } from './broker-settings.ts';
-import { topicCommand } from './command.ts';
+import { topicSettingsCommand } from './command.ts';
 
 const SAMPLE_OFFSETS = 100;
 const SAMPLE_BYTES = 64 * 1024;
@@ -34,9 +34,9 @@ interface SampledTopic extends SourceTopic {
   readonly tiering: readonly string[];
 }
 
-export async function sampleWarnings(
+export async function sampledRecordWarnings(
   { clock, codecs, localSettings }: SamplesDeps,
-  link: Link,
+  link: MirrorLink,
   topics: readonly SampledTopic[],
 ): Promise<string[]> {
   const tiered = topics.filter(({ tiering }) => tiering.length > 0).sort((a, b) => b.lag - a.lag);
@@ -46,7 +46,7 @@ export async function sampleWarnings(
   for (const topic of new Set([...tiered, ...(link.registry ? [] : topics)])) {
     const batches = clock.monotonicMs() < endMs ? await sampleOf(link, topic) : undefined;
     if (batches === undefined) continue;
-    if (!link.registry && (await firstSchemaUse(batches, codecs)) < Infinity)
+    if (!link.registry && (await firstOffsetNeedingSchema(batches, codecs)) < Infinity)
       typed.push(topic.name);
     if (topic.tiering.length === 0) continue;
     bytes +=
@@ -59,20 +59,20 @@ export async function sampleWarnings(
   const size = offsets > 0 ? `about ${sizeText((bytes * all) / offsets)}` : `${all} offsets`;
   const hasStore = localSettings.textOf('archive.store') !== '';
   return [
-    ...finding(
+    ...formatFinding(
       'the records of these topics seem to name schemas, which consumers here find only with --registry URL',
       typed,
     ),
-    ...finding(
+    ...formatFinding(
       `these topics are tiered at the source, and need room for ${size} per replica on the disks here, unless you ${hasStore ? '' : 'set archive.store and '}tier them too`,
       tiered.map(({ name }) => name),
     ),
-    ...(hasStore ? tiered.map(({ name, tiering }) => topicCommand(name, tiering)) : []),
+    ...(hasStore ? tiered.map(({ name, tiering }) => topicSettingsCommand(name, tiering)) : []),
   ];
 }
 
 async function sampleOf(
-  { source }: Link,
+  { source }: MirrorLink,
   { partitions, starts, ends }: SampledTopic,
 ): Promise<Uint8Array | undefined> {
   const at = ends.findIndex((end, index) => end > (starts[index] ?? 0));
@@ -81,7 +81,7 @@ async function sampleOf(
   const offset = Math.max(starts[at] ?? 0, (ends[at] ?? 0) - SAMPLE_OFFSETS);
   const limits = { maxWaitMs: 0, maxBytes: SAMPLE_BYTES, partitionMaxBytes: SAMPLE_BYTES };
   const [read] =
-    (await unlessRefused(
+    (await undefinedOnApiError(
       source.fetch(partition.leader, [{ ...partition, offset, lastEpoch: -1 }], limits),
     )) ?? [];
   return read?.kind === 'records' && read.batches[MAGIC_AT] === MAGIC ? read.batches : undefined;

@@ -1,21 +1,27 @@
 /** Finds likely mistakes in the choice of a mirror's topics and groups. */
 import { shellOption } from '@relevo/base/shell-words';
 import { GROUP_SUFFIX, POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
-import { finding, groupBy } from '../copy-support.ts';
-import { unmatched } from '../link.ts';
-import type { Link } from '../link.ts';
+import { formatFinding, groupBy } from '../copy-support.ts';
+import { unmatchedPatterns } from '../link.ts';
+import type { MirrorLink } from '../link.ts';
 import { listGroups } from '../source-groups.ts';
 
 const OF_STREAMS = /^([\w-]+)\.(?:.+\.changelog|.+\.repartition|streams-inputs|streams-topology)$/;
 
 /** Returns warnings about name patterns in the mirror's options that match nothing in the source cluster. */
-export async function idlePatterns(link: Link, topics: readonly string[]): Promise<string[]> {
+export async function unmatchedPatternWarnings(
+  link: MirrorLink,
+  topics: readonly string[],
+): Promise<string[]> {
   const { excludedTopics, excludedGroups, followLogStart } = link.options;
   const ofGroups = excludedGroups.filter((one) => one !== '*');
   const groups =
     ofGroups.length > 0 ? await listGroups({ ...link, selectsGroup: () => true }, []) : [];
   const idle = (option: string, patterns: readonly string[], names: readonly string[]): string[] =>
-    finding(`these patterns of ${option} match nothing at the source`, unmatched(patterns, names));
+    formatFinding(
+      `these patterns of ${option} match nothing at the source`,
+      unmatchedPatterns(patterns, names),
+    );
   return [
     ...idle('--exclude', excludedTopics, topics),
     ...idle(
@@ -31,8 +37,8 @@ export async function idlePatterns(link: Link, topics: readonly string[]): Promi
  * Warns of stream applications and connectors whose internal topics would not be mirrored. `topics`
  * lists all topics of the source, and `groups` the groups that consume mirrored topics.
  */
-export function splitApplications(
-  { selectsTopic }: Link,
+export function splitApplicationWarnings(
+  { selectsTopic }: MirrorLink,
   topics: readonly string[],
   groups: readonly string[],
 ): string[] {

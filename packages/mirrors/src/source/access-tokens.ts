@@ -5,7 +5,7 @@
 import { Buffer } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
-import { LIFETIME_USE } from './connection.ts';
+import { RENEW_AT_LIFETIME_FRACTION } from './connection.ts';
 import type { SourcePorts } from './connection.ts';
 import { SourceError } from './source.ts';
 
@@ -42,9 +42,9 @@ export class AccessTokens {
     const askedMs = clock.monotonicMs();
     this.#renewMs = Infinity;
     try {
-      const { token, lifetimeMs } = await this.#ask();
+      const { token, lifetimeMs } = await this.#requestToken();
       this.#last = { token, endMs: askedMs + lifetimeMs };
-      this.#renewMs = askedMs + LIFETIME_USE * lifetimeMs;
+      this.#renewMs = askedMs + RENEW_AT_LIFETIME_FRACTION * lifetimeMs;
     } catch (error) {
       this.#renewMs = clock.monotonicMs() + RETRY_MS;
       const why = error instanceof SyntaxError ? 'the answer is not JSON' : messageOf(error);
@@ -54,7 +54,7 @@ export class AccessTokens {
     return this.#last.token;
   }
 
-  async #ask(): Promise<{ token: string; lifetimeMs: number }> {
+  async #requestToken(): Promise<{ token: string; lifetimeMs: number }> {
     const { tokenUrl, tokenScope: scope, tokenCa, username, password } = this.#settings;
     const { origin, pathname, search } = new URL(tokenUrl);
     const authorization = `Basic ${Buffer.from(`${username}:${password}`).toString('base64')}`;

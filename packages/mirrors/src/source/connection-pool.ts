@@ -9,11 +9,16 @@ import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
 import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import { AccessTokens } from './access-tokens.ts';
-import { Connection, Disconnected, LoginThrottled, Oversized } from './connection.ts';
+import {
+  SourceConnection,
+  SourceDisconnectedError,
+  LoginThrottledError,
+  OversizedResponseError,
+} from './connection.ts';
 import type { CallOptions, SourcePorts } from './connection.ts';
 import { logIn } from './login.ts';
-import { checkOwnIdentity } from './msk-login.ts';
-import { SourceError, UnsupportedApi } from './source.ts';
+import { checkAwsCredentialsHost } from './msk-login.ts';
+import { SourceError, UnsupportedApiError } from './source.ts';
 
 const CONCURRENT_CALLS_MAX = 4;
 /** Connections are replaced at this age, because stale DNS may have led one to the wrong broker unnoticed. */
@@ -22,7 +27,7 @@ const CONNECTION_AGE_MS_MAX = 300_000;
 const LOGIN_RETRY: RetryPolicy = { initialMs: 1250, maxMs: 2500 };
 const LOGIN_RETRIES_MAX = 3;
 
-type Work<Result> = (connection: Connection) => Promise<Result>;
+type Work<Result> = (connection: SourceConnection) => Promise<Result>;
 
 /**
  * The calls for one address and API. Each pair has its own queue, so that waiting or throttled
@@ -34,11 +39,11 @@ interface Queue {
   failure?: unknown;
 }
 
-export class ConnectionPool {
+export class SourceConnectionPool {
   readonly #settings: MirrorSource;
   readonly #deps: SourcePorts;
   readonly #tokens: AccessTokens;
-  readonly #connections = new Map<Connection, 'idle' | 'busy'>();
+  readonly #connections = new Map<SourceConnection, 'idle' | 'busy'>();
   readonly #queues = new Map<string, Queue>();
   readonly #sleepers = new Set<() => void>();
   #clusterId: string | undefined;
@@ -71,7 +76,7 @@ export class ConnectionPool {
       if (queue.failure !== before) throw queue.failure;
       await this.#sleepUntil(queue.throttledUntilMs);
       return this.#run(address, work, this.#takeIdle(address)).catch((error: unknown) => {
-        if (!(error instanceof Oversized)) queue.failure = error;
+        if (!(error instanceof OversizedResponseError)) queue.failure = error;
         throw error;
       });
     });
@@ -103,7 +108,7 @@ export class ConnectionPool {
     });
   }
 
-  #takeIdle(address: string): Connection | undefined {
+  #takeIdle(address: string): SourceConnection | undefined {
     for (const [connection, state] of this.#connections) {
       if (state === 'busy' || connection.throttledUntilMs > this.#deps.clock.monotonicMs())
         continue;
@@ -116,11 +121,11 @@ export class ConnectionPool {
   async #run<Result>(
     address: string,
     work: Work<Result>,
-    idle?: Connection,
+    idle?: SourceConnection,
     retries = 0,
   ): Promise<Result> {
     if (this.#isClosed) throw new SourceError(`the source at ${address} is no longer in use`);
-    const connection = idle ?? new Connection(address, this.#deps);
+    const connection = idle ?? new SourceConnection(address, this.#deps);
     this.#connections.set(connection, 'busy');
     try {
       if (idle === undefined) await this.#open(connection);
@@ -128,21 +133,21 @@ export class ConnectionPool {
       this.#connections.set(connection, 'idle');
       return result;
     } catch (error) {
-      if (idle !== undefined && error instanceof UnsupportedApi)
+      if (idle !== undefined && error instanceof UnsupportedApiError)
         this.#connections.set(idle, 'idle');
       else this.#drop(connection);
       // Retry on a new connection: the broker may have closed the idle one while the request was on
       // its way.
-      if (idle !== undefined && error instanceof Disconnected)
+      if (idle !== undefined && error instanceof SourceDisconnectedError)
         return this.#run(address, work, undefined, retries);
-      if (!(error instanceof LoginThrottled) || retries === LOGIN_RETRIES_MAX) throw error;
+      if (!(error instanceof LoginThrottledError) || retries === LOGIN_RETRIES_MAX) throw error;
       const { clock, random } = this.#deps;
       await this.#sleepUntil(clock.monotonicMs() + backoffMs(LOGIN_RETRY, retries, random));
       return this.#run(address, work, this.#takeIdle(address), retries + 1);
     }
   }
 
-  async #open(connection: Connection): Promise<void> {
+  async #open(connection: SourceConnection): Promise<void> {
     const { isRedacted, tls, mechanism } = this.#settings;
     if (isRedacted) {
       const advice = 'give them with `relevo mirror alter NAME --from … --command-config FILE`';
@@ -150,7 +155,7 @@ export class ConnectionPool {
         `needs credentials, and the mirror was restored without them; ${advice}`,
       );
     }
-    checkOwnIdentity(connection, this.#settings, this.#deps);
+    checkAwsCredentialsHost(connection, this.#settings, this.#deps);
     await connection.open(tls);
     if (mechanism !== '') await logIn(connection, this.#settings, this.#tokens, this.#deps);
     const oldMs = this.#deps.clock.monotonicMs() + CONNECTION_AGE_MS_MAX;
@@ -168,7 +173,7 @@ export class ConnectionPool {
       );
   }
 
-  #drop(connection: Connection): void {
+  #drop(connection: SourceConnection): void {
     this.#connections.delete(connection);
     connection.close();
   }

@@ -13,7 +13,7 @@ import { ApiVersionsApi, FetchApi, MetadataApi } from '@relevo/kafka-protocol/ge
 import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
 import { MIRROR_CLIENT_ID } from '@relevo/kafka-protocol/mirror-source-api';
 import { Decoder } from '@relevo/kafka-protocol/wire';
-import { SourceError, UnsupportedApi } from './source.ts';
+import { SourceError, UnsupportedApiError } from './source.ts';
 
 const SETUP_TIMEOUT_MS = 5_000;
 const SILENCE_MS = 15_000;
@@ -28,7 +28,7 @@ const HEAD_BYTES = 8;
 const OTHER_PROTOCOL = 'answers in another protocol';
 
 /** A login or a token is replaced when this part of its lifetime has passed. */
-export const LIFETIME_USE = 0.8;
+export const RENEW_AT_LIFETIME_FRACTION = 0.8;
 
 export interface SourcePorts extends Pick<
   Ports,
@@ -40,16 +40,16 @@ export interface SourcePorts extends Pick<
 }
 
 /** Whether a broker's ApiVersions response (`all`) lists the API with at least this version. */
-export const offers = (
+export const supportsApiVersion = (
   all: readonly ApiVersion[],
   api: { readonly key: number },
   version: number,
 ): boolean => all.some((one) => one.apiKey === api.key && one.maxVersion >= version);
 
-export class Unreachable extends SourceError {}
-export class Disconnected extends SourceError {}
-export class LoginThrottled extends SourceError {}
-export class Oversized extends SourceError {}
+export class SourceUnreachableError extends SourceError {}
+export class SourceDisconnectedError extends SourceError {}
+export class LoginThrottledError extends SourceError {}
+export class OversizedResponseError extends SourceError {}
 
 export interface CallOptions {
   readonly versionMax?: number | undefined;
@@ -69,7 +69,7 @@ interface Pending extends CallOptions {
   filled: number;
 }
 
-export class Connection {
+export class SourceConnection {
   readonly address: string;
   /** No request should start after this time, for example because the login ends (KIP-368). */
   expiresMs: number = Infinity;
@@ -98,19 +98,22 @@ export class Connection {
     const connected = (socket: Socket): SocketEvents => {
       this.#socket = socket;
       if (this.#failure) socket.destroy();
-      const onEnd = (): void => this.close('has closed the connection', Disconnected);
+      const onEnd = (): void => this.close('has closed the connection', SourceDisconnectedError);
       return { onBytes: (bytes) => this.#receive(bytes), onEnd };
     };
     try {
       await this.#deps.sockets.connect(this.address, SETUP_TIMEOUT_MS, connected, tls);
     } catch (error) {
-      throw new Unreachable(messageOf(error), { cause: error });
+      throw new SourceUnreachableError(messageOf(error), { cause: error });
     }
     const need = tls ? 'a client certificate that it trusts' : 'TLS (security.protocol)';
     const advice = `check that this is a port for Kafka's protocol, and whether it needs ${need}`;
     const options = { timeoutMs: SETUP_TIMEOUT_MS, advice };
     this.#versions = (await this.call(ApiVersionsApi, () => apiVersionsRequest(), options)).apiKeys;
-    if (!offers(this.#versions, FetchApi, 11) || !offers(this.#versions, MetadataApi, 7))
+    if (
+      !supportsApiVersion(this.#versions, FetchApi, 11) ||
+      !supportsApiVersion(this.#versions, MetadataApi, 7)
+    )
       throw this.error(
         'lacks Fetch 11 or Metadata 7: a mirror needs a broker of Kafka 2.3 or later, not a controller',
       );
@@ -129,7 +132,7 @@ export class Connection {
     if (version < Math.max(oldest, theirs?.minVersion ?? 0))
       throw this.error(
         `has no version of Kafka's API ${api.key} that a mirror can use`,
-        UnsupportedApi,
+        UnsupportedApiError,
       );
     const header = { apiKey: api.key, version, correlationId: ++this.#correlationId };
     const frame = requestFrame(api.request, request(version), {
@@ -190,7 +193,10 @@ export class Connection {
       if (size < 0 || pending.head.readInt32BE(4) !== this.#correlationId)
         return this.close(OTHER_PROTOCOL);
       if (size > (pending.bytesMax ?? RESPONSE_BYTES_MAX))
-        return this.close(`sends a response of ${size} bytes, which is too large`, Oversized);
+        return this.close(
+          `sends a response of ${size} bytes, which is too large`,
+          OversizedResponseError,
+        );
       pending.body = Buffer.allocUnsafe(size);
     }
     if (pending.filled + rest.length > pending.body.length) return this.close(OTHER_PROTOCOL);

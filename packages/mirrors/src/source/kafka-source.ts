@@ -7,7 +7,7 @@ import { parseHostPort } from '@relevo/base/host-port';
 import { ZERO_UUID } from '@relevo/base/ids';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
-import { passing, refusalText } from '@relevo/domain/passing-states';
+import { markTransient, withRetryAdvice } from '@relevo/domain/passing-states';
 import { FetchApi, ListOffsetsApi, MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
 import { fetchRequest } from '@relevo/kafka-protocol/gen/fetch-request';
@@ -17,8 +17,12 @@ import { metadataRequest } from '@relevo/kafka-protocol/gen/metadata-request';
 import type { MetadataResponseTopic } from '@relevo/kafka-protocol/gen/metadata-response';
 import { LOG_OVERHEAD, MAGIC_AT, sizeInBytesAt } from '@relevo/record/batch-header';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
-import { ConnectionPool } from './connection-pool.ts';
-import { Disconnected, Oversized, Unreachable } from './connection.ts';
+import { SourceConnectionPool } from './connection-pool.ts';
+import {
+  SourceDisconnectedError,
+  OversizedResponseError,
+  SourceUnreachableError,
+} from './connection.ts';
 import type { SourcePorts } from './connection.ts';
 import { TOKEN_MECHANISMS } from './login.ts';
 import { MSK_IAM } from './msk-login.ts';
@@ -65,10 +69,10 @@ export function checkSource(settings: MirrorSource): void {
   need(username !== '' && password !== '', `a user name and a password for ${mechanism}`);
 }
 
-export class KafkaSource implements Api.Source {
+export class KafkaSource implements Api.SourceCluster {
   readonly mechanism: string;
   readonly #bootstrap: readonly string[];
-  readonly #pool: ConnectionPool;
+  readonly #pool: SourceConnectionPool;
   readonly #brokers = new Map<number, string>();
   /** The address that is tried first for calls that any broker can answer. */
   #preferred: string | undefined;
@@ -79,13 +83,13 @@ export class KafkaSource implements Api.Source {
   #isStale = false;
   #turn = 0;
   /** The number of "not leader" errors from each partition's supposed leader, in its current epoch. */
-  readonly #denials = new Map<string, { readonly epoch: number; readonly count: number }>();
+  readonly #notLeaderCounts = new Map<string, { readonly epoch: number; readonly count: number }>();
 
   /** With `clusterId`, brokers of other clusters are refused. Default: the cluster of the first connection. */
   constructor(settings: MirrorSource, deps: SourcePorts, clusterId?: string) {
     this.mechanism = settings.mechanism;
     this.#bootstrap = settings.bootstrap;
-    this.#pool = new ConnectionPool(settings, deps, clusterId);
+    this.#pool = new SourceConnectionPool(settings, deps, clusterId);
   }
 
   async metadata(names?: readonly string[]): Promise<Api.SourceMetadata> {
@@ -94,7 +98,7 @@ export class KafkaSource implements Api.Source {
     const answer = await this.call('any', MetadataApi, () => request);
     if (answer.errorCode !== 0 || answer.brokers.length === 0) {
       this.#isStale = true;
-      throw new SourceError(passing(`the source at ${this.#preferred} knows no brokers`));
+      throw new SourceError(markTransient(`the source at ${this.#preferred} knows no brokers`));
     }
     this.#brokers.clear();
     for (const { nodeId, host, port } of answer.brokers)
@@ -105,7 +109,10 @@ export class KafkaSource implements Api.Source {
     return { clusterId, nodes, topics: new Map(all.map((one) => [one.name, one])) };
   }
 
-  async offsets(all: readonly Api.SourcePartition[], which: Api.SourceBound): Promise<number[]> {
+  async offsets(
+    all: readonly Api.SourcePartition[],
+    which: Api.SourceOffsetKind,
+  ): Promise<number[]> {
     const found = new Map<string, { readonly errorCode: number; readonly offset: number }>();
     const ask = async (leader: number): Promise<void> => {
       const topics = byTopic(
@@ -137,7 +144,7 @@ export class KafkaSource implements Api.Source {
     node: number,
     positions: readonly Api.SourcePosition[],
     limits: Api.FetchLimits,
-  ): Promise<Api.SourceRead[]> {
+  ): Promise<Api.SourceFetchResult[]> {
     const { maxWaitMs, maxBytes, partitionMaxBytes } = limits;
     const topics = byTopic(positions, (one) => ({
       partition: one.partition,
@@ -151,7 +158,7 @@ export class KafkaSource implements Api.Source {
     const versionMax = topics.some((one) => one.topicId === ZERO_UUID) ? 12 : undefined;
     const options = { versionMax, waitMs: maxWaitMs, bytesMax: maxBytes + RPC_MESSAGE_BYTES_MAX };
     try {
-      const answer = await this.#at(node, (to) =>
+      const answer = await this.#callBroker(node, (to) =>
         this.#pool.call(to, FetchApi, () => request, options),
       );
       const found = new Map<string, PartitionData>();
@@ -163,7 +170,7 @@ export class KafkaSource implements Api.Source {
         return this.#readOf(one, data ?? found.get(`${one.topic}-${one.partition}`));
       });
     } catch (error) {
-      if (!(error instanceof Oversized)) throw error;
+      if (!(error instanceof OversizedResponseError)) throw error;
       const message = `a batch is larger than 32 MiB: ${error.message}`;
       if (positions.length <= 1) return [{ kind: 'refused', code: 'MESSAGE_TOO_LARGE', message }];
       // Fetch each half separately to find the partition with the oversized batch, so that the
@@ -182,31 +189,33 @@ export class KafkaSource implements Api.Source {
     versionMax?: number,
   ): Promise<Response> {
     const work: Work<Response> = (to) => this.#pool.call(to, api, request, { versionMax });
-    return node === 'any' ? this.#atAny(work) : this.#at(node, work);
+    return node === 'any' ? this.#callAnyBroker(work) : this.#callBroker(node, work);
   }
 
   close(): void {
     this.#pool.close();
   }
 
-  async #at<Result>(node: number, work: Work<Result>): Promise<Result> {
+  async #callBroker<Result>(node: number, work: Work<Result>): Promise<Result> {
     if (!this.#brokers.has(node)) await this.metadata([]);
     const address = this.#brokers.get(node);
     try {
       if (address === undefined)
-        throw new SourceError(passing(`the source's broker ${node} is down`));
+        throw new SourceError(markTransient(`the source's broker ${node} is down`));
       return await work(address);
     } catch (error) {
       this.#isStale = true;
       this.#brokers.delete(node);
-      if (error instanceof Disconnected)
-        throw new SourceError(passing(error.message), { cause: error });
-      if (!(error instanceof Unreachable)) throw error;
+      if (error instanceof SourceDisconnectedError)
+        throw new SourceError(markTransient(error.message), { cause: error });
+      if (!(error instanceof SourceUnreachableError)) throw error;
       const advice = `the source advertises this address for its broker ${node} (advertised.listeners)`;
       const message = `${error.message}; ${advice}`;
       // The error is transient if the source has other brokers, since they will take over as
       // leaders.
-      throw new SourceError(this.#brokers.size > 0 ? passing(message) : message, { cause: error });
+      throw new SourceError(this.#brokers.size > 0 ? markTransient(message) : message, {
+        cause: error,
+      });
     }
   }
 
@@ -214,7 +223,7 @@ export class KafkaSource implements Api.Source {
    * Sends a call that any broker of the source can answer. It tries the preferred broker first, and
    * if that fails, all other known addresses in parallel.
    */
-  async #atAny<Result>(work: Work<Result>): Promise<Result> {
+  async #callAnyBroker<Result>(work: Work<Result>): Promise<Result> {
     const known = [...this.#brokers.values()];
     if (this.#isStale) this.#preferred = known[this.#turn++ % known.length];
     this.#isStale = false;
@@ -238,10 +247,10 @@ export class KafkaSource implements Api.Source {
     // Prefer the error from a broker that was reached, because it tells the user more than a
     // failure to connect.
     const errors = all.map((one) => failures.get(one));
-    throw errors.find((one) => !(one instanceof Unreachable)) ?? errors[0];
+    throw errors.find((one) => !(one instanceof SourceUnreachableError)) ?? errors[0];
   }
 
-  #readOf(position: Api.SourcePosition, data: PartitionData | undefined): Api.SourceRead {
+  #readOf(position: Api.SourcePosition, data: PartitionData | undefined): Api.SourceFetchResult {
     if (data === undefined) return { kind: 'throttled' };
     if (data.errorCode !== 0) return this.#refusal(position, data.errorCode);
     const { divergingEpoch, logStartOffset, highWatermark } = data;
@@ -266,11 +275,11 @@ export class KafkaSource implements Api.Source {
   }
 
   /** Counts a "not leader" error. After several, reconnects, because stale DNS may have led to a wrong broker. */
-  #denied({ topic, partition, leader, leaderEpoch: epoch }: Api.SourcePartition): void {
+  #countNotLeader({ topic, partition, leader, leaderEpoch: epoch }: Api.SourcePartition): void {
     const key = `${topic}-${partition}`;
-    const before = this.#denials.get(key);
+    const before = this.#notLeaderCounts.get(key);
     const count = before?.epoch === epoch ? before.count + 1 : 1;
-    this.#denials.set(key, { epoch, count });
+    this.#notLeaderCounts.set(key, { epoch, count });
     if (count % DENIALS_MAX === 0) this.#pool.reconnect(this.#brokers.get(leader));
   }
 
@@ -278,16 +287,16 @@ export class KafkaSource implements Api.Source {
     of: Api.SourcePartition,
     number: number,
     why?: string,
-  ): Api.SourceRead & { kind: 'refused' } {
+  ): Api.SourceFetchResult & { kind: 'refused' } {
     const code = errorCodeOf(number);
     const facts = ERRORS[code];
     this.#isStale ||= facts.retriable;
-    if (code === 'NOT_LEADER_OR_FOLLOWER') this.#denied(of);
+    if (code === 'NOT_LEADER_OR_FOLLOWER') this.#countNotLeader(of);
     const text = facts.number === number ? `${facts.meaning} (${code})` : `Kafka's error ${number}`;
     if (code === 'TOPIC_AUTHORIZATION_FAILED') why = "the mirror's user needs the right Read on it";
     const address = this.#brokers.get(of.leader) ?? this.#bootstrap.join();
     const message = `the source at ${address} does not serve ${of.topic}-${of.partition}: ${why ?? text}`;
-    return { kind: 'refused', code, message: refusalText(code, message) };
+    return { kind: 'refused', code, message: withRetryAdvice(code, message) };
   }
 }
 

@@ -11,9 +11,9 @@ import {
 import { SaslAuthenticateApi, SaslHandshakeApi } from '@relevo/kafka-protocol/gen/apis';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import type { AccessTokens } from './access-tokens.ts';
-import { LIFETIME_USE, LoginThrottled } from './connection.ts';
-import type { Connection, SourcePorts } from './connection.ts';
-import { MSK_IAM, mskMessage } from './msk-login.ts';
+import { RENEW_AT_LIFETIME_FRACTION, LoginThrottledError } from './connection.ts';
+import type { SourceConnection, SourcePorts } from './connection.ts';
+import { MSK_IAM, mskIamLoginMessage } from './msk-login.ts';
 
 /** The mechanisms that send a short-lived token in place of a password. */
 export const TOKEN_MECHANISMS: readonly string[] = ['OAUTHBEARER', MSK_IAM];
@@ -26,7 +26,7 @@ const ADVICE: Readonly<Record<string, string>> = {
 const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64');
 
 export async function logIn(
-  connection: Connection,
+  connection: SourceConnection,
   settings: MirrorSource,
   tokens: AccessTokens,
   deps: SourcePorts,
@@ -51,7 +51,7 @@ export async function logIn(
     if (answer.errorMessage?.includes('Too many connects'))
       throw connection.error(
         'limits new IAM connections ("Too many connects"); try again, or look for clients that reconnect often',
-        LoginThrottled,
+        LoginThrottledError,
       );
     // An OAUTHBEARER server rejects a token by sending a non-empty reply, without an error code.
     if (answer.errorCode !== 0 || (mechanism === 'OAUTHBEARER' && answer.authBytes.length > 0)) {
@@ -61,11 +61,11 @@ export async function logIn(
       throw connection.error(`refuses the ${mechanism} login of ${who}; ${options.advice}`);
     }
     connection.expiresMs =
-      clock.monotonicMs() + LIFETIME_USE * (answer.sessionLifetimeMs || Infinity);
+      clock.monotonicMs() + RENEW_AT_LIFETIME_FRACTION * (answer.sessionLifetimeMs || Infinity);
     return Buffer.from(answer.authBytes).toString();
   };
   if (mechanism === MSK_IAM)
-    return void (await exchange(await mskMessage(connection, settings, deps)));
+    return void (await exchange(await mskIamLoginMessage(connection, settings, deps)));
   if (mechanism === 'OAUTHBEARER') {
     const parts = ['n,,', `auth=Bearer ${await tokens.current()}`, ...extensions, '', ''];
     return void (await exchange(parts.join('\u0001')));

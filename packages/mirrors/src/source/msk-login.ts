@@ -7,20 +7,20 @@ import { messageOf } from '@relevo/base/errors';
 import { parseHostPort } from '@relevo/base/host-port';
 import { hostClock } from '@relevo/base/ports';
 import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
-import type { Connection, SourcePorts } from './connection.ts';
+import type { SourceConnection, SourcePorts } from './connection.ts';
 
 export const MSK_IAM = 'AWS_MSK_IAM';
 const REGION_IN_HOST = /\.([a-z]+(?:-[a-z]+)+-\d+)\.(?:amazonaws\.com(?:\.cn)?|api\.aws)$/;
 
-const hostOf = ({ address }: Connection): string =>
+const hostOf = ({ address }: SourceConnection): string =>
   parseHostPort(address)?.host.toLowerCase() ?? '';
 
 /**
  * Throws if the login would use this broker's own AWS credentials for an untrusted host: one that
  * is not in `mirror.aws.identity.hosts`, or whose certificate is not checked against system CAs.
  */
-export function checkOwnIdentity(
-  connection: Connection,
+export function checkAwsCredentialsHost(
+  connection: SourceConnection,
   { mechanism, username, tls }: MirrorSource,
   { awsIdentityHosts = [] }: SourcePorts,
 ): void {
@@ -41,8 +41,8 @@ export function checkOwnIdentity(
     );
 }
 
-export async function mskMessage(
-  connection: Connection,
+export async function mskIamLoginMessage(
+  connection: SourceConnection,
   { username, password, awsSessionToken: sessionToken, awsRegion }: MirrorSource,
   { sourceLogins, clock }: SourcePorts,
 ): Promise<string> {

@@ -18,16 +18,16 @@ export class SourceError extends ApiError {
 }
 
 /** The source has no version of an API that a mirror can use. */
-export class UnsupportedApi extends SourceError {}
+export class UnsupportedApiError extends SourceError {}
 
 /** Turns an ApiError into undefined. Use it for optional requests to the source cluster. */
-export const unlessRefused = <Answer>(call: Promise<Answer>): Promise<Answer | undefined> =>
+export const undefinedOnApiError = <Answer>(call: Promise<Answer>): Promise<Answer | undefined> =>
   call.catch((error: unknown) => {
     if (error instanceof ApiError) return undefined;
     throw error;
   });
 
-export interface Source {
+export interface SourceCluster {
   /** The SASL mechanism of the login, or empty. */
   readonly mechanism: string;
   /**
@@ -38,7 +38,7 @@ export interface Source {
    * Asks the leaders for an offset of each partition, and returns them in the order of
    * `partitions`. A partition without an answer fails the call.
    */
-  offsets(partitions: readonly SourcePartition[], which: SourceBound): Promise<number[]>;
+  offsets(partitions: readonly SourcePartition[], which: SourceOffsetKind): Promise<number[]>;
   /**
    * Fetches from one broker with read_uncommitted, on a connection that other calls do not use. The
    * results are in the order of `positions`.
@@ -47,7 +47,7 @@ export interface Source {
     node: number,
     positions: readonly SourcePosition[],
     limits: FetchLimits,
-  ): Promise<SourceRead[]>;
+  ): Promise<SourceFetchResult[]>;
   /** Sends a Kafka request, in the highest version up to `versionMax` that both sides know. */
   call<Request, Response>(
     node: number | 'any',
@@ -87,7 +87,7 @@ export interface SourcePartition {
  * Which offset to look up: the log start, the last stable offset, or the high watermark. A number
  * is a timestamp, and finds the first record at or after it, or Infinity if there is none.
  */
-export type SourceBound = 'earliest' | 'stable' | 'latest' | number;
+export type SourceOffsetKind = 'earliest' | 'stable' | 'latest' | number;
 
 export interface SourcePosition extends SourcePartition {
   readonly offset: number;
@@ -101,7 +101,7 @@ export interface FetchLimits {
   readonly partitionMaxBytes: number;
 }
 
-export type SourceRead =
+export type SourceFetchResult =
   | {
       readonly kind: 'records';
       /** Whole record batches, not yet validated. The caller owns the bytes. */

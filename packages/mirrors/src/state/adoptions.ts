@@ -6,15 +6,15 @@ import type { Ports, Route } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import { unpackEntry } from '@relevo/coordination/carried/entries';
-import type { AdoptedTopic, Adoption, Entry } from '@relevo/coordination/carried/entries';
+import type { ImportedTopic, StateImport, Entry } from '@relevo/coordination/carried/entries';
 import { packRow } from '@relevo/coordination/mqtt/table';
 import type { ShareCalls } from '@relevo/coordination/shares/share-calls';
 import { StatePeersService as methods } from '@relevo/rpc/gen/cluster/mirror-state';
 import type { StateChunk, StateFinding, StateScope } from '@relevo/rpc/gen/cluster/mirror-state';
 import type { BrokerCalls, MetadataFreshness } from '../broker-services.ts';
 import { groupBy } from '../copy-support.ts';
-import { selectionOf } from '../link.ts';
-import { sourceKeyOf } from './inexact-state.ts';
+import { nameSelector } from '../link.ts';
+import { sourceTopicKey } from './inexact-state.ts';
 
 const CHUNK_BYTES = 512 * 1024;
 const CHUNK_DEADLINE_MS = 10_000;
@@ -22,7 +22,7 @@ const FINDINGS_MAX = 10_000;
 const PHASES = ['mirroring', 'promoting', 'rewinding', 'rejoining'] as const;
 
 /** Access to this broker's coordinators. An internal topic name, like `__consumer_offsets`, selects the kind. */
-export interface LocalState {
+export interface LocalCoordinators {
   /** Resolves when the pending writes of this broker's coordinators are committed. */
   readonly flush: () => Promise<void>;
   /** Creates the internal topic unless it exists. */
@@ -31,7 +31,7 @@ export interface LocalState {
   readonly adopt: (
     topic: string,
     partition: number,
-    adoption: Adoption,
+    adoption: StateImport,
     check: () => void,
   ) => Promise<void>;
   /** Lists a share coordinator's stores of delayed jobs, each with its id, group and topic. */
@@ -46,19 +46,19 @@ export interface LocalState {
   readonly retry: <Result>(call: () => Promise<Result>) => Promise<Result>;
 }
 
-export interface AdoptionsDeps extends Pick<Ports, 'random' | 'clock'> {
+export interface StateEntriesDeps extends Pick<Ports, 'random' | 'clock'> {
   readonly image: () => ClusterImage;
   readonly freshness: MetadataFreshness;
   readonly brokerCalls: BrokerCalls;
-  readonly localState: LocalState;
+  readonly localState: LocalCoordinators;
 }
 
 /**
  * Distributes mirrored entries among the coordinators of the internal topic `topic`, as
  * `partitionOf` says. Every coordinator is called, even if there are no entries for it.
  */
-export async function sendEntries<One extends Entry>(
-  { image, random, brokerCalls, localState }: AdoptionsDeps,
+export async function sendEntriesToCoordinators<One extends Entry>(
+  { image, random, brokerCalls, localState }: StateEntriesDeps,
   scope: StateScope,
   topic: string,
   entries: readonly One[],
@@ -89,7 +89,7 @@ export async function sendEntries<One extends Entry>(
   return (await Promise.all(shards.map((_, at) => localState.retry(() => send(at))))).flat();
 }
 
-export function adoptionRoute(deps: AdoptionsDeps): Route {
+export function importStateRoute(deps: StateEntriesDeps): Route {
   /** The unfinished imports of mirrored state, by target coordinator, with the chunks received so far. */
   const transfers = new Map<string, { id: string; chunks: Entry[][] }>();
   return route(methods.adoptState, async (chunk) => {
@@ -106,7 +106,7 @@ export function adoptionRoute(deps: AdoptionsDeps): Route {
 }
 
 /** Throws if the mirror or its topics have changed state since this import began, which makes it outdated. */
-export function checkScope(
+export function checkImportIsCurrent(
   image: ClusterImage,
   { mirror, changeId, phase, topics }: StateScope,
 ): void {
@@ -118,7 +118,7 @@ export function checkScope(
 }
 
 async function adoptHere(
-  { image, freshness, clock, localState }: AdoptionsDeps,
+  { image, freshness, clock, localState }: StateEntriesDeps,
   { topic, partition, scope }: StateChunk,
   entries: readonly Entry[],
 ): Promise<StateFinding[]> {
@@ -127,13 +127,13 @@ async function adoptHere(
     throw new ApiError('INVALID_REQUEST', `no state is adopted in phase "${scope?.phase}"`);
   await freshness.untilCurrent();
   const findings = new Map<string, StateFinding>();
-  const adoption: Adoption = {
+  const adoption: StateImport = {
     ...topicsOf(image(), scope),
     phase,
     entries,
     sparesTransactions: scope.sparesTransactions,
     wallMs: clock.wallMs(),
-    selectsGroup: selectionOf(
+    selectsGroup: nameSelector(
       scope.groups.length === 0 ? ['*'] : scope.groups,
       scope.excludedGroups,
     ),
@@ -144,12 +144,12 @@ async function adoptHere(
       if (findings.size < FINDINGS_MAX) findings.set(`${text} ${subject}`, { text, subject });
     },
   };
-  await localState.adopt(topic, partition, adoption, () => checkScope(image(), scope));
+  await localState.adopt(topic, partition, adoption, () => checkImportIsCurrent(image(), scope));
   return [...findings.values()];
 }
 
-function topicsOf(image: ClusterImage, scope: StateScope): Pick<Adoption, 'topics' | 'copies'> {
-  const [topics, copies] = [new Map<string, AdoptedTopic>(), new Map<string, AdoptedTopic>()];
+function topicsOf(image: ClusterImage, scope: StateScope): Pick<StateImport, 'topics' | 'copies'> {
+  const [topics, copies] = [new Map<string, ImportedTopic>(), new Map<string, ImportedTopic>()];
   const bounds = new Map(scope.topics.map((one) => [one.topicId, one]));
   for (const { topicId, sourceTopicId, name, phase, cut } of topicsOfMirror(image, scope.mirror)) {
     const topic = image.topicsById.get(topicId);
@@ -158,7 +158,7 @@ function topicsOf(image: ClusterImage, scope: StateScope): Pick<Adoption, 'topic
     // `cut.ends`. Later records were produced in this cluster.
     const { starts = [], ends = (phase === 'promoted' && cut?.ends) || [] } =
       bounds.get(topicId) ?? {};
-    const adopted: AdoptedTopic = {
+    const adopted: ImportedTopic = {
       topicId,
       name: topic.name,
       storageName: topic.storageName,
@@ -167,7 +167,7 @@ function topicsOf(image: ClusterImage, scope: StateScope): Pick<Adoption, 'topic
       startOf: (partition) => starts[partition] ?? 0,
       endOf: (partition) => (ends.length === 0 ? Infinity : (ends[partition] ?? 0)),
     };
-    copies.set(sourceKeyOf(name, sourceTopicId), adopted);
+    copies.set(sourceTopicKey(name, sourceTopicId), adopted);
     if (bounds.has(topicId)) topics.set(topicId, adopted);
   }
   return { topics, copies };

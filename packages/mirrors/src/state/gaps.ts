@@ -2,11 +2,15 @@
 import { KEYS_TOPIC, RETAINED_TOPIC, SESSIONS_TOPIC } from '@relevo/coordination/carried/entries';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
-import { finding } from '../copy-support.ts';
-import type { Link } from '../link.ts';
-import { askSource } from '../moments/ask-source.ts';
+import { formatFinding } from '../copy-support.ts';
+import type { MirrorLink } from '../link.ts';
+import { sendRelevoRequest } from '../moments/ask-source.ts';
 import type { ListedGroup } from '../source-groups.ts';
-import { readQueues, scheduleGaps, sessionGaps } from './inexact-state.ts';
+import {
+  readShareGroupOffsets,
+  scheduleLossWarnings,
+  sessionLossWarnings,
+} from './inexact-state.ts';
 
 const OF_MQTT = [SESSIONS_TOPIC, RETAINED_TOPIC];
 /** HTTP idempotency keys are stored hashed with the topic id. Topic ids differ here, so copies would not match. */
@@ -14,12 +18,12 @@ const KEYS_STAY =
   'record ids and HTTP idempotency keys do not carry over: a request that the source has accepted is written again if it is repeated here, and the jobId of a job is free again';
 
 /** Warns of state that is not mirrored: HTTP idempotency keys, and MQTT state that the mirror may not read. */
-export const gapsOf = ({ deniedTopics, stateTopics }: SourceAnswer): string[] => [
-  ...finding(
+export const unmirroredStateWarnings = ({ deniedTopics, stateTopics }: SourceAnswer): string[] => [
+  ...formatFinding(
     "MQTT sessions and retained messages carry over only if the mirror's user has the right Read on",
     deniedTopics.filter((name) => OF_MQTT.includes(name)),
   ),
-  ...finding(
+  ...formatFinding(
     "schedules carry over only if the mirror's user has --mirror, or the right Read on",
     deniedTopics.filter((name) => name === SCHEDULES_TOPIC),
   ),
@@ -29,24 +33,30 @@ export const gapsOf = ({ deniedTopics, stateTopics }: SourceAnswer): string[] =>
 ];
 
 /** Returns warnings about the share group, MQTT and HTTP state that clients would lose by moving here. */
-export async function findGaps(
-  link: Link,
+export async function findStateLossWarnings(
+  link: MirrorLink,
   listed: readonly ListedGroup[],
   topics: ReadonlySet<string>,
 ): Promise<string[]> {
-  const answer = await askSource(link.source, { topics: [...topics], wantsMoment: true });
+  const answer = await sendRelevoRequest(link.source, { topics: [...topics], wantsMoment: true });
   const denied = answer?.deniedTopics ?? [];
   const isExact =
     answer?.topics.every(({ isMirrored }) => !isMirrored) === true &&
     denied.every((name) => [KEYS_TOPIC, SCHEDULES_TOPIC, ...OF_MQTT].includes(name));
-  if (isExact) return gapsOf(answer);
+  if (isExact) return unmirroredStateWarnings(answer);
   const failures: string[] = [];
-  const { gaps } = await readQueues(link, listed, failures, topics, answer !== undefined);
-  gaps.push(...failures, ...(await sessionGaps(link)), ...scheduleGaps(answer));
+  const { gaps } = await readShareGroupOffsets(
+    link,
+    listed,
+    failures,
+    topics,
+    answer !== undefined,
+  );
+  gaps.push(...failures, ...(await sessionLossWarnings(link)), ...scheduleLossWarnings(answer));
   const wouldHelp = gaps.length > 0 || denied.includes(SESSIONS_TOPIC) ? denied : [];
   return [
     ...gaps,
-    ...finding(
+    ...formatFinding(
       "queues and MQTT sessions carry over whole only if the mirror's user has the right Read on",
       wouldHelp.filter((name) => name !== KEYS_TOPIC && name !== SCHEDULES_TOPIC),
     ),

@@ -8,25 +8,25 @@ import { packRow } from '@relevo/coordination/mqtt/table';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import { DescribeShareGroupOffsetsApi } from '@relevo/kafka-protocol/gen/apis';
 import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
-import { abridged, finding, groupBy, tryEach } from '../copy-support.ts';
-import type { Link } from '../link.ts';
-import { fetchOffsets, listGroups, refusal } from '../source-groups.ts';
+import { abridgedList, formatFinding, groupBy, tryEach } from '../copy-support.ts';
+import type { MirrorLink } from '../link.ts';
+import { fetchOffsets, listGroups, sourceRefusalMessage } from '../source-groups.ts';
 import type { ListedGroup, SourceGroup } from '../source-groups.ts';
-import { SourceError, UnsupportedApi } from '../source/source.ts';
+import { SourceError, UnsupportedApiError } from '../source/source.ts';
 
 /** Errors in reading a share group that no retry can fix. They cause a warning instead of blocking the mirror. */
 const LASTING = ['GROUP_AUTHORIZATION_FAILED', 'GROUP_ID_NOT_FOUND', 'UNSUPPORTED_VERSION'];
 
 interface InexactStateDeps {
-  readonly groupOffsets: { knownGroups(link: Link): readonly string[] };
+  readonly groupOffsets: { knownGroups(link: MirrorLink): readonly string[] };
 }
 
 /**
  * Reads the source's group offsets with standard Kafka requests, and rejects if some may be
  * missing. Share group settings are taken from `answer`, which only a Relevo source provides.
  */
-export async function readInexactState(
-  link: Link,
+export async function readStateViaKafkaApi(
+  link: MirrorLink,
   deps: InexactStateDeps,
   topics: ReadonlySet<string>,
   answer?: SourceAnswer,
@@ -34,23 +34,32 @@ export async function readInexactState(
   const failures: string[] = [];
   const listed = await listGroups(link, failures, deps.groupOffsets.knownGroups(link));
   const groups = await fetchOffsets(link, listed, failures, topics);
-  const { queues, gaps } = await readQueues(link, listed, failures, topics, answer !== undefined);
-  if (failures.length > 0) throw new SourceError(abridged(failures).join('; '));
+  const { queues, gaps } = await readShareGroupOffsets(
+    link,
+    listed,
+    failures,
+    topics,
+    answer !== undefined,
+  );
+  if (failures.length > 0) throw new SourceError(abridgedList(failures).join('; '));
   const described = (await link.source.metadata([...topics])).topics;
-  gaps.push(...(await sessionGaps(link)), ...scheduleGaps(answer));
+  gaps.push(...(await sessionLossWarnings(link)), ...scheduleLossWarnings(answer));
   const state = new Map<string, Entry>(
     gaps.map((text, at) => [`gap ${at}`, { type: 'gap', text }]),
   );
   if (answer) for (const [key, entry] of settingsEntries(link, answer)) state.set(key, entry);
   for (const entry of [
-    ...offsetEntries(groups, (name) => sourceKeyOf(name, described.get(name)?.id)),
+    ...offsetEntries(groups, (name) => sourceTopicKey(name, described.get(name)?.id)),
     ...queues,
   ])
     state.set(offsetKey(entry.topicId, entry.partition, entry.group), entry);
   return new Map([...state].map(([key, entry]) => [key, packRow(entry)]));
 }
 
-export function settingsEntries(link: Link, { groupSettings }: SourceAnswer): Map<string, Entry> {
+export function settingsEntries(
+  link: MirrorLink,
+  { groupSettings }: SourceAnswer,
+): Map<string, Entry> {
   const entries = new Map<string, Entry>();
   for (const { group, settings, deadLetterOwner: owner } of groupSettings)
     if (link.selectsGroup(group))
@@ -59,7 +68,7 @@ export function settingsEntries(link: Link, { groupSettings }: SourceAnswer): Ma
 }
 
 /** Returns the key that identifies a source topic: its id, or its name if the source has no topic ids. */
-export const sourceKeyOf = (name: string, id: string = ZERO_UUID): string =>
+export const sourceTopicKey = (name: string, id: string = ZERO_UUID): string =>
   id === ZERO_UUID ? name : id;
 
 export const offsetEntries = (
@@ -71,8 +80,8 @@ export const offsetEntries = (
   );
 
 /** Reads the start offsets of the source's share groups. Also returns warnings about what is not copied. */
-export async function readQueues(
-  { source }: Link,
+export async function readShareGroupOffsets(
+  { source }: MirrorLink,
   listed: readonly ListedGroup[],
   failures: string[],
   topics: ReadonlySet<string>,
@@ -89,16 +98,16 @@ export async function readQueues(
       const answer = await source
         .call(node, DescribeShareGroupOffsetsApi, () => ({ groups }))
         .catch((error: unknown) => {
-          if (!(error instanceof UnsupportedApi)) throw error;
+          if (!(error instanceof UnsupportedApiError)) throw error;
         });
       for (const { groupId: group, errorCode, topics: read } of answer?.groups ?? []) {
         if (errorCode === 0) unread.delete(group);
         else if (!LASTING.includes(errorCodeOf(errorCode)))
-          failures.push(refusal(`queue "${group}"`, errorCode));
+          failures.push(sourceRefusalMessage(`queue "${group}"`, errorCode));
         for (const { topicId, partitions } of read.filter(({ topicName }) => topics.has(topicName)))
           for (const { partitionIndex: partition, startOffset, errorCode: code } of partitions) {
             const window = { startOffset, endOffset: startOffset, ranges: [] };
-            if (code !== 0) failures.push(refusal(`queue "${group}"`, code));
+            if (code !== 0) failures.push(sourceRefusalMessage(`queue "${group}"`, code));
             else if (startOffset >= 0)
               queues.push({ type: 'queue', group, topicId, partition, window });
           }
@@ -106,14 +115,14 @@ export async function readQueues(
     },
   );
   const gaps = [
-    ...finding(
+    ...formatFinding(
       'these share groups (queues) keep only their start offsets, so later jobs run again' +
         (hasSettings
           ? ''
           : ', and their settings are not copied (share.isolation.level=read_committed skips aborted jobs)'),
       queues.map(({ group }) => group),
     ),
-    ...finding(
+    ...formatFinding(
       "the state of these share groups (queues) is not copied, because the source does not describe them to the mirror's user",
       [...unread],
     ),
@@ -121,13 +130,13 @@ export async function readQueues(
   return { queues, gaps };
 }
 
-export const scheduleGaps = (answer: SourceAnswer | undefined): string[] =>
+export const scheduleLossWarnings = (answer: SourceAnswer | undefined): string[] =>
   answer?.deniedTopics.includes(SCHEDULES_TOPIC) ||
   answer?.stateTopics.some(({ name }) => name === SCHEDULES_TOPIC)
     ? ['schedules do not carry over: declare them again here']
     : [];
 
-export async function sessionGaps({ source }: Link): Promise<string[]> {
+export async function sessionLossWarnings({ source }: MirrorLink): Promise<string[]> {
   const sessions = (await source.metadata([SESSIONS_TOPIC])).topics.get(SESSIONS_TOPIC);
   return sessions?.error === 'NONE'
     ? ['MQTT sessions and retained messages do not carry over']

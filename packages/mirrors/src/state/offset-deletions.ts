@@ -7,7 +7,7 @@ import type { Entry } from '@relevo/coordination/carried/entries';
 import { offsetKey } from '@relevo/coordination/carried/state-fold';
 import { DescribeConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import { describeConfigsRequest } from '@relevo/kafka-protocol/gen/describe-configs-request';
-import type { Source } from '../source/source.ts';
+import type { SourceCluster } from '../source/source.ts';
 
 const MINUTE_MS = 60_000;
 /** How long to remember a group offset that has vanished at the source, in case it turns out to have been deleted. */
@@ -30,7 +30,7 @@ interface Read {
   readonly covers: (topicId: string) => boolean;
 }
 
-export class OffsetDeletions {
+export class OffsetDeletionDetector {
   /** For each group offset that a Relevo source has removed: the time from its last change to its removal. */
   loggedIdleMs: ReadonlyMap<string, number> = new Map();
   readonly #seen = new Map<string, Sighting>();
@@ -42,7 +42,7 @@ export class OffsetDeletions {
 
   /** Compares all current group offsets of the source (`found`) with earlier ones, and returns the deleted. */
   async deletedSince(
-    source: Source,
+    source: SourceCluster,
     found: readonly Entry<'offset'>[],
     { fromMs, toMs, covers }: Read,
   ): Promise<Entry<'offset'>[]> {
@@ -68,7 +68,7 @@ export class OffsetDeletions {
 }
 
 /** Returns the lowest `offsets.retention.minutes` of the source's brokers, in ms. Unknown counts as 1 minute. */
-async function retentionOf(source: Source): Promise<number> {
+async function retentionOf(source: SourceCluster): Promise<number> {
   const asked = (await source.metadata([])).nodes.map(async (node) => {
     const resources = [
       { resourceType: BROKER_RESOURCE, resourceName: `${node}`, configurationKeys: [RETENTION] },

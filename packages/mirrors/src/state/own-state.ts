@@ -3,23 +3,23 @@ import { ApiError } from '@relevo/base/errors';
 import { brokerId, uuid } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
-import { StateFold } from '@relevo/coordination/carried/state-fold';
+import { MirroredStateBuilder } from '@relevo/coordination/carried/state-fold';
 import { packRow, unpackRow } from '@relevo/coordination/mqtt/table';
 import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
-import type { Leaders, LogOffsets } from '../broker-services.ts';
-import type { Link } from '../link.ts';
-import type { SourceRead } from '../source/source.ts';
+import type { LeaderCalls, LogOffsets } from '../broker-services.ts';
+import type { MirrorLink } from '../link.ts';
+import type { SourceFetchResult } from '../source/source.ts';
 import { settingsEntries } from './inexact-state.ts';
-import type { CarriedState } from './source-state.ts';
-import { StateLogs } from './state-logs.ts';
-import type { LogSource, StateLogsDeps } from './state-logs.ts';
+import type { MirroredState } from './source-state.ts';
+import { InternalTopicReplayer } from './state-logs.ts';
+import type { InternalTopicSource, InternalTopicReplayerDeps } from './state-logs.ts';
 
 /** Matches text in JSON that may be a topic id, as in `"TOPIC_ID"` or `"TOPIC_ID/PARTITION"`. */
 const POSSIBLE_ID = /(?<=")[\w-]+(?=["/])/g;
 
-export interface OwnStateDeps extends StateLogsDeps {
+export interface ReplayLocalStateDeps extends InternalTopicReplayerDeps {
   readonly image: () => ClusterImage;
-  readonly leaders: Leaders;
+  readonly leaders: LeaderCalls;
   readonly offsets: LogOffsets;
 }
 
@@ -27,14 +27,14 @@ export interface OwnStateDeps extends StateLogsDeps {
  * Rebuilds this cluster's group and MQTT session state by replaying its internal topics up to the
  * offsets in `moment`. In the result, local topic ids are replaced by those of the source cluster.
  */
-export async function readOwnState(
-  deps: OwnStateDeps,
-  link: Link,
+export async function replayLocalState(
+  deps: ReplayLocalStateDeps,
+  link: MirrorLink,
   moment: SourceAnswer,
   topics: readonly MirroredTopic[],
-): Promise<CarriedState> {
-  const fold = new StateFold(link.selectsGroup);
-  if (!(await new StateLogs(ownLogs(deps), fold, deps).readTo(moment)))
+): Promise<MirroredState> {
+  const fold = new MirroredStateBuilder(link.selectsGroup);
+  if (!(await new InternalTopicReplayer(ownLogs(deps), fold, deps).readTo(moment)))
     throw new ApiError('OFFSET_NOT_AVAILABLE', "the coordinators' logs have just been compacted");
   fold.finishCommits();
   const ids = new Map<string, string>(topics.map((one) => [one.topicId, one.sourceTopicId]));
@@ -49,11 +49,11 @@ export async function readOwnState(
   return state;
 }
 
-const ownLogs = ({ image, leaders, offsets }: OwnStateDeps): LogSource => ({
+const ownLogs = ({ image, leaders, offsets }: ReplayLocalStateDeps): InternalTopicSource => ({
   metadata: async () => ({ topics: image().topicsByName }),
   fetch: (leader, positions, { maxWaitMs, partitionMaxBytes: maxBytes }) =>
     Promise.all(
-      positions.map(async ({ topic, topicId, partition, offset }): Promise<SourceRead> => {
+      positions.map(async ({ topic, topicId, partition, offset }): Promise<SourceFetchResult> => {
         const at = { topicId: uuid(topicId), partition, offset, maxBytes };
         const [read] = await leaders.fetch(brokerId(leader), {
           partitions: [{ ...at, lastEpoch: undefined, damaged: false }],

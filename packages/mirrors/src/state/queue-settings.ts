@@ -8,11 +8,11 @@ import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import { MOVED_QUEUES, ofType } from '@relevo/coordination/carried/entries';
 import type { Entry } from '@relevo/coordination/carried/entries';
 import type { StateFinding, StateScope } from '@relevo/rpc/gen/cluster/mirror-state';
-import type { Link } from '../link.ts';
-import { keepsSettings } from '../living-here.ts';
-import { askSource } from '../moments/ask-source.ts';
-import { checkScope } from './adoptions.ts';
-import type { AdoptionsDeps } from './adoptions.ts';
+import type { MirrorLink } from '../link.ts';
+import { keepsLocalSettings } from '../living-here.ts';
+import { sendRelevoRequest } from '../moments/ask-source.ts';
+import { checkImportIsCurrent } from './adoptions.ts';
+import type { StateEntriesDeps } from './adoptions.ts';
 import { settingsEntries } from './inexact-state.ts';
 
 const WAITING =
@@ -20,8 +20,8 @@ const WAITING =
 const KEPT = "these queues keep their settings here, which differ from the source's";
 
 /** Copies share group settings when mirrored topics become writable. Returns messages for the operator. */
-export async function carrySettings(
-  deps: AdoptionsDeps,
+export async function copyShareGroupSettings(
+  deps: StateEntriesDeps,
   scope: StateScope,
   all: readonly Entry[],
   queues: readonly Entry<'queue'>[],
@@ -47,9 +47,9 @@ export async function carrySettings(
     const isDue = moving.has(group)
       ? !moved.has(group)
       : isFirstPart && !image().groupSettings.has(group);
-    const isKept = !isDue || (await keepsSettings(deps, scope.mirror, entry));
+    const isKept = !isDue || (await keepsLocalSettings(deps, scope.mirror, entry));
     findings.push(...findingsOn(deps, entry, isKept));
-    if (!isKept) await localState.configure(entry, () => checkScope(image(), scope));
+    if (!isKept) await localState.configure(entry, () => checkImportIsCurrent(image(), scope));
   };
   const due = [...entries.values()].filter(({ group }) => moving.has(group) || !reading.has(group));
   await Promise.all(
@@ -65,21 +65,21 @@ export async function carrySettings(
 }
 
 /** Dry run: reports the share groups whose settings at the source would not take effect in this cluster. */
-export async function previewSettings(
-  deps: AdoptionsDeps,
-  link: Link,
+export async function previewShareGroupSettings(
+  deps: StateEntriesDeps,
+  link: MirrorLink,
   topics: ReadonlySet<string>,
 ): Promise<StateFinding[]> {
-  const answer = await askSource(link.source, { topics: [...topics], wantsMoment: true });
+  const answer = await sendRelevoRequest(link.source, { topics: [...topics], wantsMoment: true });
   const entries = answer ? ofType([...settingsEntries(link, answer).values()], 'settings') : [];
   const findings = entries.map(async (entry) =>
-    findingsOn(deps, entry, await keepsSettings(deps, link.name, entry)),
+    findingsOn(deps, entry, await keepsLocalSettings(deps, link.name, entry)),
   );
   return (await Promise.all(findings)).flat();
 }
 
 function findingsOn(
-  { image, localState }: AdoptionsDeps,
+  { image, localState }: StateEntriesDeps,
   entry: Entry<'settings'>,
   isKept: boolean,
 ): StateFinding[] {

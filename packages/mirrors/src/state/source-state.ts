@@ -5,25 +5,25 @@
 import { bytesEqual } from '@relevo/base/bytes';
 import { nextTurn } from '@relevo/base/sleep';
 import type { Entry } from '@relevo/coordination/carried/entries';
-import { StateFold } from '@relevo/coordination/carried/state-fold';
+import { MirroredStateBuilder } from '@relevo/coordination/carried/state-fold';
 import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
-import type { GroupOffsets } from '../group-offsets.ts';
-import type { Link } from '../link.ts';
-import { gapsOf } from './gaps.ts';
+import type { GroupOffsetSync } from '../group-offsets.ts';
+import type { MirrorLink } from '../link.ts';
+import { unmirroredStateWarnings } from './gaps.ts';
 import { settingsEntries } from './inexact-state.ts';
-import { maskedSource } from './masked-source.ts';
-import { ITEMS_PER_TURN, StateLogs } from './state-logs.ts';
-import type { StateLogsDeps } from './state-logs.ts';
+import { internalTopicReader } from './masked-source.ts';
+import { ITEMS_PER_TURN, InternalTopicReplayer } from './state-logs.ts';
+import type { InternalTopicReplayerDeps } from './state-logs.ts';
 
-export { readInexactState } from './inexact-state.ts';
+export { readStateViaKafkaApi } from './inexact-state.ts';
 
-export type CarriedState = ReadonlyMap<string, Uint8Array>;
+export type MirroredState = ReadonlyMap<string, Uint8Array>;
 /** Changed entries of the mirrored group and session state, by key. A null value means that it was deleted. */
-export type StateChanges = ReadonlyMap<string, Uint8Array | null>;
+export type MirroredStateChanges = ReadonlyMap<string, Uint8Array | null>;
 
 export interface StateStep {
   /** The entries that have changed since the previous call of `SourceState.advance`. */
-  readonly changes: StateChanges;
+  readonly changes: MirroredStateChanges;
   /** The ids of the producers whose transactions the source's coordinator has decided to commit. */
   readonly committed: readonly number[];
   /** False if the state may be incomplete, because the source has compacted away records needed to rebuild it. */
@@ -32,21 +32,21 @@ export interface StateStep {
   readonly hasPendingOffsets: boolean;
 }
 
-export interface SourceStateDeps extends StateLogsDeps {
-  readonly groupOffsets: Pick<GroupOffsets, 'deletionsOf'>;
+export interface SourceStateDeps extends InternalTopicReplayerDeps {
+  readonly groupOffsets: Pick<GroupOffsetSync, 'deletionsOf'>;
 }
 
 export class SourceState {
   readonly #state = new Map<string, Uint8Array>();
-  readonly state: CarriedState = this.#state;
-  readonly #link: Link;
+  readonly state: MirroredState = this.#state;
+  readonly #link: MirrorLink;
   readonly #deps: SourceStateDeps;
-  #logs: StateLogs | undefined;
+  #logs: InternalTopicReplayer | undefined;
   #maskId = '';
   /** Builds the state from the records of the source's internal topics. Replaced when the replay starts over. */
-  #fold: StateFold | undefined;
+  #fold: MirroredStateBuilder | undefined;
 
-  constructor(link: Link, deps: SourceStateDeps) {
+  constructor(link: MirrorLink, deps: SourceStateDeps) {
     this.#link = link;
     this.#deps = deps;
   }
@@ -57,10 +57,10 @@ export class SourceState {
    */
   async advance(moment: SourceAnswer): Promise<StateStep> {
     const [link, deps] = [this.#link, this.#deps];
-    if (this.#logs?.leadsTo(moment) !== true || this.#maskId !== moment.maskId)
-      this.#logs = new StateLogs(
-        maskedSource(link.source, moment),
-        new StateFold(link.selectsGroup),
+    if (this.#logs?.canReadTo(moment) !== true || this.#maskId !== moment.maskId)
+      this.#logs = new InternalTopicReplayer(
+        internalTopicReader(link.source, moment),
+        new MirroredStateBuilder(link.selectsGroup),
         deps,
       );
     this.#maskId = moment.maskId;
@@ -92,8 +92,9 @@ export class SourceState {
   }
 }
 
-function factsOf(link: Link, moment: SourceAnswer): Map<string, Entry> {
+function factsOf(link: MirrorLink, moment: SourceAnswer): Map<string, Entry> {
   const facts = settingsEntries(link, moment);
-  for (const [at, text] of gapsOf(moment).entries()) facts.set(`gap ${at}`, { type: 'gap', text });
+  for (const [at, text] of unmirroredStateWarnings(moment).entries())
+    facts.set(`gap ${at}`, { type: 'gap', text });
   return facts;
 }

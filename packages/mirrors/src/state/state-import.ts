@@ -10,8 +10,8 @@ import {
 import { awaitsRewind } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import {
-  BEYOND_CUT,
-  CUT_PRODUCERS,
+  BEYOND_TRUNCATION,
+  TRUNCATED_PRODUCERS,
   RETAINED_TOPIC,
   SESSIONS_TOPIC,
   ofType,
@@ -22,18 +22,18 @@ import { GROUPS_TOPIC, SHARE_STATE_TOPIC, groupPartition } from '@relevo/domain/
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import type { StateFinding, StateScope } from '@relevo/rpc/gen/cluster/mirror-state';
 import type { LocalGroups, LogOffsets } from '../broker-services.ts';
-import { abridged, finding, groupBy } from '../copy-support.ts';
-import type { Link } from '../link.ts';
-import { sendEntries } from './adoptions.ts';
-import type { AdoptionsDeps } from './adoptions.ts';
-import { sourceKeyOf } from './inexact-state.ts';
-import { carrySettings, previewSettings } from './queue-settings.ts';
+import { abridgedList, formatFinding, groupBy } from '../copy-support.ts';
+import type { MirrorLink } from '../link.ts';
+import { sendEntriesToCoordinators } from './adoptions.ts';
+import type { StateEntriesDeps } from './adoptions.ts';
+import { sourceTopicKey } from './inexact-state.ts';
+import { copyShareGroupSettings, previewShareGroupSettings } from './queue-settings.ts';
 import { ITEMS_PER_TURN } from './state-logs.ts';
 
 /** The most messages for the operator that an import returns. They take up room in the cluster metadata. */
 const NOTES_MAX = 30;
 
-export interface StateImportDeps extends AdoptionsDeps {
+export interface StateImportDeps extends StateEntriesDeps {
   readonly timers: Timers;
   readonly offsets: LogOffsets;
   readonly groups: Pick<LocalGroups, 'removeReaders'>;
@@ -59,7 +59,7 @@ export class StateImport {
    * Idempotent. Returns messages for the operator, or rejects if a topic's phase changes meanwhile.
    */
   async apply(
-    link: Link,
+    link: MirrorLink,
     state: ReadonlyMap<string, Uint8Array>,
     topics: readonly MirroredTopic[],
   ): Promise<string[]> {
@@ -97,14 +97,14 @@ export class StateImport {
    * For local topics that are becoming mirrors, moves groups and MQTT sessions back to the offsets
    * at which the two clusters' logs diverge. Returns messages for the operator.
    */
-  async forget(link: Link, topics: readonly MirroredTopic[]): Promise<string[]> {
+  async forget(link: MirrorLink, topics: readonly MirroredTopic[]): Promise<string[]> {
     const part = topics.filter(({ phase }) => phase === 'rejoining');
     if (part.length === 0) return [];
     const findings = await this.#send(await this.#scopeOf(link, part), part, []);
     // Mirrored offsets can be committed only to groups without members. Evict the members now, so
     // that the mirror need not wait for the session timeout of consumers that have stopped.
     await this.#deps.groups.removeReaders(new Set(part.map(({ name }) => name)), link.selectsGroup);
-    return notesOf(findings.filter(({ text }) => text === BEYOND_CUT));
+    return notesOf(findings.filter(({ text }) => text === BEYOND_TRUNCATION));
   }
 
   /**
@@ -112,7 +112,7 @@ export class StateImport {
    * groups get no records from the mirrored topics until those become writable.
    */
   followQueues(
-    link: Link,
+    link: MirrorLink,
     topics: readonly MirroredTopic[],
     queues: readonly Entry<'queue'>[],
   ): Promise<string[]> {
@@ -120,15 +120,15 @@ export class StateImport {
   }
 
   /** Warns of share groups whose settings in the source cluster would not take effect in this cluster. */
-  async compareSettings(link: Link, topics: ReadonlySet<string>): Promise<string[]> {
+  async compareSettings(link: MirrorLink, topics: ReadonlySet<string>): Promise<string[]> {
     return hasTimelines(this.#deps.image())
-      ? notesOf(await previewSettings(this.#deps, link, topics))
+      ? notesOf(await previewShareGroupSettings(this.#deps, link, topics))
       : [];
   }
 
   /** Given all group offsets of the source, warns of offsets that were copied earlier but are gone there. */
   compareOffsets(
-    link: Link,
+    link: MirrorLink,
     topics: readonly MirroredTopic[],
     offsets: readonly Entry<'offset'>[],
   ): Promise<string[]> {
@@ -136,7 +136,7 @@ export class StateImport {
   }
 
   async #whileMirroring(
-    link: Link,
+    link: MirrorLink,
     topics: readonly MirroredTopic[],
     internal: string,
     entries: readonly Entry<'queue' | 'offset'>[],
@@ -148,7 +148,7 @@ export class StateImport {
       part,
       new Set(ofType(entries, 'queue').map(({ topicId }) => topicId)),
     );
-    return notesOf(await sendEntries(this.#deps, scope, internal, entries, byGroup));
+    return notesOf(await sendEntriesToCoordinators(this.#deps, scope, internal, entries, byGroup));
   }
 
   /**
@@ -157,7 +157,7 @@ export class StateImport {
    * watermarks.
    */
   async #scopeOf(
-    { name: mirror, options }: Link,
+    { name: mirror, options }: MirrorLink,
     topics: readonly MirroredTopic[],
     capped?: ReadonlySet<string>,
   ): Promise<StateScope> {
@@ -203,14 +203,20 @@ export class StateImport {
     entries: readonly Entry<'offset' | 'queue'>[],
   ): Promise<StateFinding[]> {
     const send = (sparesTransactions: boolean): Promise<StateFinding[]> =>
-      sendEntries(this.#deps, { ...scope, sparesTransactions }, GROUPS_TOPIC, entries, byGroup);
+      sendEntriesToCoordinators(
+        this.#deps,
+        { ...scope, sparesTransactions },
+        GROUPS_TOPIC,
+        entries,
+        byGroup,
+      );
     const found = await send(true);
     const producerIds = found.flatMap(({ text, subject }) =>
-      text === CUT_PRODUCERS ? Number(subject) : [],
+      text === TRUNCATED_PRODUCERS ? Number(subject) : [],
     );
     if (producerIds.length === 0) return found;
     await this.#deps.fenceTransactions({ producerIds });
-    return [...found.filter(({ text }) => text !== CUT_PRODUCERS), ...(await send(false))];
+    return [...found.filter(({ text }) => text !== TRUNCATED_PRODUCERS), ...(await send(false))];
   }
 
   async #sendSchedules(
@@ -218,7 +224,7 @@ export class StateImport {
     entries: readonly Entry<'schedule'>[],
   ): Promise<StateFinding[]> {
     if (levelOf(this.#deps.image().features, METADATA_VERSION) >= JOBS_LEVEL)
-      return sendEntries(this.#deps, scope, SCHEDULES_TOPIC, entries, () => 0);
+      return sendEntriesToCoordinators(this.#deps, scope, SCHEDULES_TOPIC, entries, () => 0);
     const text = `these schedules do not carry over, because they need ${METADATA_VERSION} ${JOBS_LEVEL}`;
     return entries.map(({ name }) => ({ text, subject: name }));
   }
@@ -229,7 +235,9 @@ export class StateImport {
     all: readonly Entry[],
   ): Promise<StateFinding[]> {
     const deps = this.#deps;
-    const ids = new Set(topics.map(({ name, sourceTopicId }) => sourceKeyOf(name, sourceTopicId)));
+    const ids = new Set(
+      topics.map(({ name, sourceTopicId }) => sourceTopicKey(name, sourceTopicId)),
+    );
     const entries = all.filter((entry) => !('topicId' in entry) || ids.has(entry.topicId));
     const queues = ofType(entries, 'queue');
     const owners = new Map(queues.map(({ store, group }) => [store?.storeId, group]));
@@ -243,10 +251,10 @@ export class StateImport {
     const sent = await Promise.all([
       this.#sendGroups(scope, [...offsets, ...queues]),
       this.#sendSchedules(scope, ofType(entries, 'schedule')),
-      sendEntries(deps, scope, SHARE_STATE_TOPIC, [...queues, ...jobs], byGroup),
+      sendEntriesToCoordinators(deps, scope, SHARE_STATE_TOPIC, [...queues, ...jobs], byGroup),
       // An MQTT session keeps its partition (`shard`): all clusters have the same partition count.
-      sendEntries(deps, scope, SESSIONS_TOPIC, sessions, ({ shard }) => shard),
-      sendEntries(
+      sendEntriesToCoordinators(deps, scope, SESSIONS_TOPIC, sessions, ({ shard }) => shard),
+      sendEntriesToCoordinators(
         deps,
         scope,
         RETAINED_TOPIC,
@@ -254,7 +262,7 @@ export class StateImport {
         () => 0,
       ),
     ]);
-    return carrySettings(deps, scope, all, queues, sent.flat());
+    return copyShareGroupSettings(deps, scope, all, queues, sent.flat());
   }
 }
 
@@ -262,9 +270,9 @@ const byGroup = ({ group }: { readonly group: string }, partitions: number): num
   groupPartition(group, partitions);
 
 const notesOf = (findings: readonly StateFinding[]): string[] =>
-  abridged(
+  abridgedList(
     groupBy(findings, ({ text }) => text).flatMap(([text, all]) =>
-      finding(
+      formatFinding(
         text,
         all.map(({ subject }) => subject),
       ),

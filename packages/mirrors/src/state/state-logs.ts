@@ -2,16 +2,16 @@
 import { partitionName } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
-import type { LogReader, StateFold } from '@relevo/coordination/carried/state-fold';
+import type { LogReader, MirroredStateBuilder } from '@relevo/coordination/carried/state-fold';
 import { nextOffsetAt, readBatchHeader } from '@relevo/record/batch-header';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { decodeControlBatch } from '@relevo/record/control-batch';
-import { openRecords } from '@relevo/record/records';
+import { openRecordCursor } from '@relevo/record/records';
 import { batchesOf, verifyCrc } from '@relevo/record/validate';
 import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
 import { groupBy } from '../copy-support.ts';
 import { SourceError } from '../source/source.ts';
-import type { Source, SourceRead } from '../source/source.ts';
+import type { SourceCluster, SourceFetchResult } from '../source/source.ts';
 
 export const ITEMS_PER_TURN = 1_000;
 const LIMITS = { maxWaitMs: 100, maxBytes: 8 * 2 ** 20, partitionMaxBytes: 2 ** 20 };
@@ -19,12 +19,12 @@ const DECOMPRESSED_MAX = 64 * 2 ** 20;
 /** A replay that lags by more than this may miss tombstones. Internal topics keep them at least twice as long. */
 const TOMBSTONES_MS = 5 * 60_000;
 
-export interface StateLogsDeps extends Pick<Ports, 'timers' | 'clock' | 'crc32c'> {
+export interface InternalTopicReplayerDeps extends Pick<Ports, 'timers' | 'clock' | 'crc32c'> {
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
 }
 
 /** Access to the cluster, remote or local, whose internal topics are replayed. */
-export interface LogSource extends Pick<Source, 'fetch'> {
+export interface InternalTopicSource extends Pick<SourceCluster, 'fetch'> {
   metadata(topics: readonly string[]): Promise<{
     readonly topics: ReadonlyMap<string, { readonly partitions: readonly { leader: number }[] }>;
   }>;
@@ -44,22 +44,26 @@ interface Tail {
   currentMs: number;
 }
 
-export class StateLogs {
-  readonly fold: StateFold;
-  readonly #source: LogSource;
-  readonly #deps: StateLogsDeps;
+export class InternalTopicReplayer {
+  readonly fold: MirroredStateBuilder;
+  readonly #source: InternalTopicSource;
+  readonly #deps: InternalTopicReplayerDeps;
   readonly #tails = new Map<string, Tail>();
   #isBroken = false;
   #records = 0;
 
-  constructor(source: LogSource, fold: StateFold, deps: StateLogsDeps) {
+  constructor(
+    source: InternalTopicSource,
+    fold: MirroredStateBuilder,
+    deps: InternalTopicReplayerDeps,
+  ) {
     this.#source = source;
     this.fold = fold;
     this.#deps = deps;
   }
 
   /** Whether reading can continue to the end offsets in `stateTopics`. False if it is past them or has lost records. */
-  leadsTo({ stateTopics }: SourceAnswer): boolean {
+  canReadTo({ stateTopics }: SourceAnswer): boolean {
     const ends = new Map(stateTopics.map((one) => [one.id, one.ends]));
     return (
       !this.#isBroken &&
@@ -117,7 +121,7 @@ export class StateLogs {
     }
   }
 
-  async #take(tail: Tail, read: SourceRead | undefined): Promise<void> {
+  async #take(tail: Tail, read: SourceFetchResult | undefined): Promise<void> {
     if (read === undefined || read.kind === 'throttled') return;
     if (read.kind === 'refused' && read.code !== 'OFFSET_OUT_OF_RANGE')
       throw new SourceError(read.message);
@@ -154,7 +158,7 @@ export class StateLogs {
       return 1;
     }
     let count = 0;
-    const cursor = await openRecords(batches, at, this.#deps.codecs, DECOMPRESSED_MAX);
+    const cursor = await openRecordCursor(batches, at, this.#deps.codecs, DECOMPRESSED_MAX);
     while (cursor.next()) {
       const { offset, timestamp: timestampMs, key, value } = cursor;
       if (offset < tail.offset || offset >= tail.end || key === null) continue;

@@ -6,12 +6,12 @@ import { Buffer } from 'node:buffer';
 import { ApiError } from '@relevo/base/errors';
 import type { Random } from '@relevo/base/ports';
 import type { MqttConfig } from '@relevo/node/config/mqtt-config';
-import { loginRefusal } from '@relevo/services/security/logins';
-import type { Applicant, Logins } from '@relevo/services/security/logins';
+import { authenticationError } from '@relevo/services/security/logins';
+import type { UnauthenticatedClient, Authenticator } from '@relevo/services/security/logins';
 import type { Login } from '@relevo/services/security/sessions';
 import { clientIdProblem } from '../services/connections.ts';
 import type { ConnectRequest } from '../services/device.ts';
-import type { Connect } from './decode.ts';
+import type { ConnectPacket } from './decode.ts';
 import { Refusal } from './reasons.ts';
 import { REQUESTS_MAX } from './request-budget.ts';
 import { ALIASES_MAX } from './topic-aliases.ts';
@@ -19,7 +19,10 @@ import type { Properties } from './wire.ts';
 
 const JWT = /^ey[\w-]+\.[\w-]+\.[\w-]*$/;
 
-export function clientIdOf({ clientId, version, cleanStart }: Connect, random: Random): string {
+export function clientIdOf(
+  { clientId, version, cleanStart }: ConnectPacket,
+  random: Random,
+): string {
   const problem = clientIdProblem(clientId);
   if (problem !== undefined) throw new Refusal('clientIdInvalid', problem);
   if (clientId !== '') return clientId;
@@ -31,11 +34,12 @@ export function clientIdOf({ clientId, version, cleanStart }: Connect, random: R
 
 /** Authenticates a CONNECT packet. A listener without SASL ignores user and password. */
 export async function logIn(
-  logins: Logins,
-  applicant: Applicant,
-  { user = '', password, properties }: Connect,
+  logins: Authenticator,
+  applicant: UnauthenticatedClient,
+  { user = '', password, properties }: ConnectPacket,
 ): Promise<Login> {
-  const refused = (why: string): ApiError => logins.refused(applicant, 'PLAIN', loginRefusal(why));
+  const refused = (why: string): ApiError =>
+    logins.refused(applicant, 'PLAIN', authenticationError(why));
   if (properties.authenticationMethod !== undefined) {
     const { message } = refused(
       'enhanced authentication is not supported: send a password, or a token as the password',
@@ -64,12 +68,12 @@ export async function logIn(
   }
 }
 
-export const limitedExpiry = (seconds: number, config: MqttConfig): number =>
+export const cappedSessionExpiry = (seconds: number, config: MqttConfig): number =>
   Math.min(seconds, Math.floor(config['mqtt.session.expiry.max.ms'] / 1000));
 
 /** Negotiates a CONNECT. Returns the session's parameters (`request`), and the properties for CONNACK (`told`). */
-export function termsOf(
-  connect: Connect,
+export function negotiateConnect(
+  connect: ConnectPacket,
   clientId: string,
   config: MqttConfig,
 ): { readonly request: ConnectRequest; readonly told: Properties } {
@@ -77,7 +81,7 @@ export function termsOf(
   const unstated = version === '5' ? 0xffff : config['mqtt.inflight.max'];
   const { sessionExpirySeconds = 0, receiveMaximum = unstated } = connect.properties;
   const asked = version !== '5' && !cleanStart ? Infinity : sessionExpirySeconds;
-  const expirySeconds = limitedExpiry(asked, config);
+  const expirySeconds = cappedSessionExpiry(asked, config);
   return {
     request: { version, cleanStart, expirySeconds, receiveMaximum, will },
     told: {

@@ -4,41 +4,41 @@
  *     new ──CONNECT──> connecting ──login and session──> open ──DISCONNECT──> closed
  *     any ──a refusal, a deadline, or the socket has ended and its last packet is handled──> closed
  *
- * Packets that cannot be handled yet stay buffered in the `Framer`, even after the socket has
+ * Packets that cannot be handled yet stay buffered in the `PacketFramer`, even after the socket has
  * closed.
  */
 import type { Buffer } from 'node:buffer';
 import { ApiError, messageOf } from '@relevo/base/errors';
-import type { HeldBytes } from '@relevo/base/held-bytes';
+import type { PartialRequestBudget } from '@relevo/base/held-bytes';
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { Clock, Logger, Random, Socket, SocketEvents } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { NO_CLIENT } from '@relevo/base/thread-budget';
-import type { ThreadBudget, Turnstile } from '@relevo/base/thread-budget';
+import type { ThreadBudget, RequestGate } from '@relevo/base/thread-budget';
 import type { ThreadClient } from '@relevo/base/thread-usage';
 import type { ListenerSecurity } from '@relevo/node/config/listener-security';
 import { canonicalHost, userOf } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
 import { LOGIN_TIMEOUT_MS } from '@relevo/services/security/logins';
-import type { Logins } from '@relevo/services/security/logins';
-import type { Session, Sessions } from '@relevo/services/security/sessions';
+import type { Authenticator } from '@relevo/services/security/logins';
+import type { AuthSession, AuthSessions } from '@relevo/services/security/sessions';
 import type { MqttServices } from '../services/create-mqtt.ts';
-import type { Farewell } from '../services/device.ts';
+import type { DisconnectOptions } from '../services/device.ts';
 import { SUBSCRIBE_BYTES_MAX } from '../services/subscriptions.ts';
-import { clientIdOf, logIn, termsOf } from './admission.ts';
-import { Conversation } from './conversation.ts';
-import type { ConversationDeps } from './conversation.ts';
+import { clientIdOf, logIn, negotiateConnect } from './admission.ts';
+import { MqttPacketHandler } from './conversation.ts';
+import type { MqttPacketHandlerDeps } from './conversation.ts';
 import { decodeConnect } from './decode.ts';
-import type { Connect } from './decode.ts';
-import { Encoder } from './encode.ts';
-import { Framer } from './framer.ts';
-import { Outbound } from './outbound.ts';
-import type { OutboundDeps, OutboundEvents } from './outbound.ts';
-import { Refusal, TRANSIENT, reasonOf } from './reasons.ts';
+import type { ConnectPacket } from './decode.ts';
+import { PacketEncoder } from './encode.ts';
+import { PacketFramer } from './framer.ts';
+import { PacketWriter } from './outbound.ts';
+import type { PacketWriterDeps, PacketWriterEvents } from './outbound.ts';
+import { Refusal, TRANSIENT_REASONS, reasonForError } from './reasons.ts';
 import type { Reason } from './reasons.ts';
-import { DUP, FIRST_BYTE, requestName } from './wire.ts';
+import { DUP_FLAG, FIRST_BYTE, packetTypeName } from './wire.ts';
 
-export const REVIEW_EVERY_MS = 250;
+export const TIMEOUT_CHECK_INTERVAL_MS = 250;
 const CONNECT_TIMEOUT_MS = 10_000;
 /** Size limit for a CONNECT packet: enough for a will message of maximum size plus an authentication token. */
 const CONNECT_BYTES_MAX = 128 * 1024;
@@ -48,29 +48,30 @@ const READ_AHEAD_BYTES = 32 * 1024;
 const LINGER_MS = 2000;
 /** How long buffered packets and open requests are still handled after the socket has ended. */
 const LEFTOVERS_MS = 30_000;
-const LOST: Farewell = { reason: 'connection lost', sendsWill: true };
+const LOST: DisconnectOptions = { reason: 'connection lost', sendsWill: true };
 const TLS_HANDSHAKE = 0x16;
 
-export interface ConnectionDeps extends ConversationDeps, OutboundDeps, Pick<MqttServices, 'mqtt'> {
+export interface MqttConnectionDeps
+  extends MqttPacketHandlerDeps, PacketWriterDeps, Pick<MqttServices, 'mqtt'> {
   readonly listener: string;
   readonly security: ListenerSecurity;
   readonly clock: Clock;
   readonly random: Random;
   readonly threadBudget: ThreadBudget;
   readonly logger: Logger;
-  readonly logins: Logins;
-  readonly sessions: Sessions;
+  readonly logins: Authenticator;
+  readonly sessions: AuthSessions;
   /** Counts the bytes that all connections have received but not handled yet. */
-  readonly unhandled: HeldBytes;
+  readonly unhandled: PartialRequestBudget;
   readonly isStopping: () => boolean;
 }
 
-export class Connection implements SocketEvents, OutboundEvents {
+export class MqttConnection implements SocketEvents, PacketWriterEvents {
   readonly #socket: Socket;
-  readonly #deps: ConnectionDeps;
-  readonly #framer = new Framer();
-  readonly #outbound: Outbound;
-  readonly #turnstile: Turnstile;
+  readonly #deps: MqttConnectionDeps;
+  readonly #framer = new PacketFramer();
+  readonly #outbound: PacketWriter;
+  readonly #turnstile: RequestGate;
   #client: ThreadClient;
   #state: 'new' | 'connecting' | 'open' | 'closed' = 'new';
   #flow: 'reading' | 'paused' | 'ended' = 'reading';
@@ -81,10 +82,10 @@ export class Connection implements SocketEvents, OutboundEvents {
   #input: 'free' | 'held' | 'woken' | 'queued' = 'free';
   /** When the CONNECT packet was read from the socket. A busy broker may handle it much later. */
   #connectReadMs = 0;
-  #encoder = new Encoder('3.1.1');
+  #encoder = new PacketEncoder('3.1.1');
   #clientId = '';
-  #login: Session | undefined;
-  #conversation: Conversation | undefined;
+  #login: AuthSession | undefined;
+  #packetHandler: MqttPacketHandler | undefined;
   /**
    * Time elapsed towards the current timeout, such as the keep-alive. It advances with each
    * periodic check (`review`) instead of the clock, so a stall of the broker does not time clients
@@ -93,11 +94,11 @@ export class Connection implements SocketEvents, OutboundEvents {
   #waitedMs = 0;
   #waitLimitMs = CONNECT_TIMEOUT_MS;
 
-  constructor(socket: Socket, deps: ConnectionDeps) {
+  constructor(socket: Socket, deps: MqttConnectionDeps) {
     this.#socket = socket;
     this.#deps = deps;
-    this.#outbound = new Outbound(socket, this, deps);
-    this.#turnstile = deps.threadBudget.turnstile(() => this.#read());
+    this.#outbound = new PacketWriter(socket, this, deps);
+    this.#turnstile = deps.threadBudget.requestGate(() => this.#read());
     this.#client = { ...NO_CLIENT, host: socket.origin.host };
   }
 
@@ -120,7 +121,7 @@ export class Connection implements SocketEvents, OutboundEvents {
 
   onDrain(): void {
     this.#outbound.drained();
-    this.#conversation?.resume();
+    this.#packetHandler?.resume();
   }
 
   onEnd(): void {
@@ -131,7 +132,7 @@ export class Connection implements SocketEvents, OutboundEvents {
   }
 
   onDelivered(bytes: number): void {
-    this.#conversation?.charge('consumer_byte_rate', bytes);
+    this.#packetHandler?.charge('consumer_byte_rate', bytes);
   }
 
   catchUp(): void {
@@ -164,13 +165,13 @@ export class Connection implements SocketEvents, OutboundEvents {
    */
   review(): boolean {
     const isLate = this.#waitedMs >= this.#waitLimitMs;
-    if (this.#input !== 'queued') this.#waitedMs += REVIEW_EVERY_MS;
+    if (this.#input !== 'queued') this.#waitedMs += TIMEOUT_CHECK_INTERVAL_MS;
     if (this.#state === 'closed' && this.#flow === 'ended') {
       if (isLate) this.#deps.budget.forget(this);
       return this.#deps.budget.has(this);
     }
     const isKeptWaiting =
-      this.#state === 'open' && this.#input !== 'free' && !this.#outbound.isClogged;
+      this.#state === 'open' && this.#input !== 'free' && !this.#outbound.hasTooManyUnreadResponses;
     if (isKeptWaiting && this.#flow !== 'ended') this.#waitedMs = 0;
     else if (isLate) this.#expire();
     return true;
@@ -188,11 +189,12 @@ export class Connection implements SocketEvents, OutboundEvents {
       why,
     });
     if (this.#state === 'open') this.#outbound.answer(this.#encoder.disconnect(reason, why));
-    else if (!TRANSIENT.includes(reason)) this.#outbound.answer(this.#encoder.refuse(reason, why));
+    else if (!TRANSIENT_REASONS.includes(reason))
+      this.#outbound.answer(this.#encoder.refuse(reason, why));
     this.leave({ reason: why, sendsWill: true });
   }
 
-  leave(farewell: Farewell): void {
+  leave(farewell: DisconnectOptions): void {
     if (this.#state === 'closed') return;
     this.#state = 'closed';
     this.#wait(this.#flow === 'ended' ? LEFTOVERS_MS : LINGER_MS);
@@ -202,11 +204,11 @@ export class Connection implements SocketEvents, OutboundEvents {
     // packet.
     this.#setFlow('reading');
     this.#outbound.end();
-    this.#conversation?.close(farewell);
+    this.#packetHandler?.close(farewell);
     this.#login?.close();
   }
 
-  #read(turnstile: Turnstile = this.#turnstile): void {
+  #read(turnstile: RequestGate = this.#turnstile): void {
     const framer = this.#framer;
     try {
       this.#input = this.#handlePackets(turnstile);
@@ -220,14 +222,15 @@ export class Connection implements SocketEvents, OutboundEvents {
     this.#deps.unhandled.set(this, framer.bytes);
   }
 
-  #handlePackets(turnstile: Turnstile): 'free' | 'held' | 'queued' {
+  #handlePackets(turnstile: RequestGate): 'free' | 'held' | 'queued' {
     const { traffic, unhandled, isStopping } = this.#deps;
     for (let first; (first = this.#framer.firstByte) !== undefined;) {
-      const conversation = this.#conversation;
+      const conversation = this.#packetHandler;
       if (this.#state === 'new') checkOpening(first);
-      else if (this.#outbound.isClogged || conversation?.admits(first) !== true) return 'held';
+      else if (this.#outbound.hasTooManyUnreadResponses || conversation?.admits(first) !== true)
+        return 'held';
       if (isStopping() && first !== FIRST_BYTE.disconnect) return 'held';
-      if (!turnstile(this.#client, requestName(first))) return 'queued';
+      if (!turnstile(this.#client, packetTypeName(first))) return 'queued';
       const packet = this.#framer.next(this.#bytesMax(first));
       if (packet === undefined) break;
       traffic['messages/received']++;
@@ -241,8 +244,8 @@ export class Connection implements SocketEvents, OutboundEvents {
 
   #bytesMax(firstByte: number): number {
     const bytesMax = this.#deps.config['mqtt.packet.max.bytes'];
-    if (this.#conversation === undefined) return Math.min(bytesMax, CONNECT_BYTES_MAX);
-    const kind = firstByte & ~DUP;
+    if (this.#packetHandler === undefined) return Math.min(bytesMax, CONNECT_BYTES_MAX);
+    const kind = firstByte & ~DUP_FLAG;
     // Before MQTT 5, (UN)SUBSCRIBE may exceed the packet size limit: those clients are not told the
     // limit, and repeat all their filters in one packet when they reconnect.
     const hasFilters = kind === FIRST_BYTE.subscribe || kind === FIRST_BYTE.unsubscribe;
@@ -252,15 +255,18 @@ export class Connection implements SocketEvents, OutboundEvents {
   }
 
   #connect(packet: Buffer): void {
-    const connect = decodeConnect(packet, (version) => (this.#encoder = new Encoder(version)));
-    this.#encoder = new Encoder(connect.version, connect.properties);
+    const connect = decodeConnect(
+      packet,
+      (version) => (this.#encoder = new PacketEncoder(version)),
+    );
+    this.#encoder = new PacketEncoder(connect.version, connect.properties);
     this.#clientId = clientIdOf(connect, this.#deps.random);
     this.#state = 'connecting';
     this.#wait(LOGIN_TIMEOUT_MS);
     this.#open(connect).catch((error: unknown) => this.#fail(error));
   }
 
-  async #open(connect: Connect): Promise<void> {
+  async #open(connect: ConnectPacket): Promise<void> {
     const { mqtt, config, logins } = this.#deps;
     const arrival = {
       readMs: this.#connectReadMs,
@@ -269,7 +275,7 @@ export class Connection implements SocketEvents, OutboundEvents {
     const caller = await this.#admit(connect);
     if (caller === undefined) return;
     this.#client = caller;
-    const { request, told } = termsOf(connect, caller.clientId, config);
+    const { request, told } = negotiateConnect(connect, caller.clientId, config);
     const session = await mqtt.connect(caller, request, arrival).catch((error: unknown) => {
       const isForeign = error instanceof ApiError && error.code === 'GROUP_AUTHORIZATION_FAILED';
       throw isForeign
@@ -283,7 +289,7 @@ export class Connection implements SocketEvents, OutboundEvents {
     this.#state = 'open';
     if (this.#flow !== 'ended') this.#wait(1500 * connect.keepAliveSeconds || Infinity);
     this.#outbound.answer(this.#encoder.accept(session.isResumed, told));
-    this.#conversation = new Conversation(
+    this.#packetHandler = new MqttPacketHandler(
       {
         connection: this,
         caller,
@@ -295,7 +301,7 @@ export class Connection implements SocketEvents, OutboundEvents {
       },
       this.#deps,
     );
-    session.start(this.#conversation);
+    session.start(this.#packetHandler);
     this.#read();
   }
 
@@ -303,7 +309,7 @@ export class Connection implements SocketEvents, OutboundEvents {
    * Authenticates the client and waits for its connection quota. Returns the caller, or undefined
    * if the connection was closed meanwhile.
    */
-  async #admit(connect: Connect): Promise<Caller | undefined> {
+  async #admit(connect: ConnectPacket): Promise<Caller | undefined> {
     const { listener, security, logins, sessions, quotas, timers } = this.#deps;
     const { peer, origin } = this.#socket;
     const callerOf = (principal: Caller['principal']): Caller => ({
@@ -330,7 +336,7 @@ export class Connection implements SocketEvents, OutboundEvents {
   #fail(error: unknown): void {
     if (error instanceof Refusal) this.refuse(error.reason, error.message);
     else if (error instanceof ApiError) {
-      this.refuse(error.retriable ? 'unavailable' : reasonOf(error), error.message);
+      this.refuse(error.retriable ? 'unavailable' : reasonForError(error), error.message);
     } else {
       this.#deps.logger.error('an MQTT packet could not be handled', { error: messageOf(error) });
       this.refuse('unspecified', 'internal error: see the log of the broker');

@@ -8,27 +8,27 @@ import type { TimerHandle, Timers } from '@relevo/base/ports';
 import type { MqttConfig } from '@relevo/node/config/mqtt-config';
 import type { Qos } from '@relevo/node/peers/calls/mqtt';
 import type { Caller } from '@relevo/services/core/caller';
-import type { Quotas } from '@relevo/services/security/quotas';
+import type { ClientQuotas } from '@relevo/services/security/quotas';
 import type {
   Delivery,
-  Device,
+  DeviceConnection,
   DeviceSession,
-  Farewell,
+  DisconnectOptions,
   SubscribeRequest,
 } from '../services/device.ts';
-import type { Traffic } from '../services/broker-status.ts';
-import { limitedExpiry } from './admission.ts';
-import { decode } from './decode.ts';
-import type { Publish } from './decode.ts';
-import type { DoorMetrics } from './door-metrics.ts';
+import type { MqttTraffic } from '../services/broker-status.ts';
+import { cappedSessionExpiry } from './admission.ts';
+import { decodePacket } from './decode.ts';
+import type { PublishPacket } from './decode.ts';
+import type { MqttMetrics } from './door-metrics.ts';
 import { PINGRESP } from './encode.ts';
-import type { Encoder } from './encode.ts';
-import type { Outbound } from './outbound.ts';
-import { REASONS, Refusal, reasonOf } from './reasons.ts';
+import type { PacketEncoder } from './encode.ts';
+import type { PacketWriter } from './outbound.ts';
+import { REASON_CODES, Refusal, reasonForError } from './reasons.ts';
 import type { Reason } from './reasons.ts';
-import type { RequestBudget, Requester } from './request-budget.ts';
+import type { RequestBudget, BudgetedConnection } from './request-budget.ts';
 import { TopicAliases } from './topic-aliases.ts';
-import { DUP, FIRST_BYTE, isPublish } from './wire.ts';
+import { DUP_FLAG, FIRST_BYTE, isPublish } from './wire.ts';
 
 const OTHER_REQUESTS: readonly number[] = [
   FIRST_BYTE.pubrel,
@@ -38,36 +38,36 @@ const OTHER_REQUESTS: readonly number[] = [
 
 type ByteQuota = 'producer_byte_rate' | 'consumer_byte_rate';
 
-export interface ConversationDeps {
+export interface MqttPacketHandlerDeps {
   readonly config: MqttConfig;
   readonly timers: Timers;
-  readonly quotas: Quotas;
+  readonly quotas: ClientQuotas;
   readonly budget: RequestBudget;
-  readonly counters: DoorMetrics;
-  readonly traffic: Traffic;
+  readonly counters: MqttMetrics;
+  readonly traffic: MqttTraffic;
 }
 
-export interface ConversationOptions {
-  readonly connection: Requester & {
+export interface MqttPacketHandlerOptions {
+  readonly connection: BudgetedConnection & {
     refuse(reason: Reason, why: string): void;
-    leave(farewell: Farewell): void;
+    leave(farewell: DisconnectOptions): void;
     catchUp(): void;
   };
   readonly caller: Caller;
   readonly session: DeviceSession;
   readonly isPersistent: boolean;
   readonly isBridge: boolean;
-  readonly encoder: Encoder;
-  readonly outbound: Outbound;
+  readonly encoder: PacketEncoder;
+  readonly outbound: PacketWriter;
 }
 
-export class Conversation implements Device {
-  readonly #options: ConversationOptions;
-  readonly #deps: ConversationDeps;
+export class MqttPacketHandler implements DeviceConnection {
+  readonly #options: MqttPacketHandlerOptions;
+  readonly #deps: MqttPacketHandlerDeps;
   readonly #throttles: Partial<Record<ByteQuota, TimerHandle | undefined>> = {};
   #aliases: TopicAliases | undefined;
 
-  constructor(options: ConversationOptions, deps: ConversationDeps) {
+  constructor(options: MqttPacketHandlerOptions, deps: MqttPacketHandlerDeps) {
     this.#options = options;
     this.#deps = deps;
     // Charging 0 bytes throttles this connection at once if its client has already exceeded a
@@ -80,14 +80,14 @@ export class Conversation implements Device {
   admits(firstByte: number): boolean {
     const isMessage = isPublish(firstByte);
     if (isMessage && this.#throttles.producer_byte_rate !== undefined) return false;
-    const isRequest = isMessage || OTHER_REQUESTS.includes(firstByte & ~DUP);
+    const isRequest = isMessage || OTHER_REQUESTS.includes(firstByte & ~DUP_FLAG);
     return !isRequest || this.#deps.budget.admits(this.#options.connection);
   }
 
   /** Decodes and handles one packet. Throws a Refusal if the connection must be closed. */
   handle(bytes: Buffer): void {
     const { session, encoder, outbound } = this.#options;
-    const packet = decode(bytes, encoder.version);
+    const packet = decodePacket(bytes, encoder.version);
     switch (packet.kind) {
       case 'publish':
         return this.#publish(packet, bytes.length);
@@ -111,7 +111,9 @@ export class Conversation implements Device {
         return session.unsubscribe(
           packet.filters,
           this.#request(bytes.length, (existed) => {
-            const codes = existed.map((did) => REASONS[did ? 'success' : 'noSubscriptionExisted']);
+            const codes = existed.map(
+              (did) => REASON_CODES[did ? 'success' : 'noSubscriptionExisted'],
+            );
             return encoder.answerFilters('unsuback', packet.packetId, codes);
           }),
         );
@@ -167,12 +169,12 @@ export class Conversation implements Device {
     this.#options.connection.wake();
   }
 
-  close(farewell: Farewell): void {
+  close(farewell: DisconnectOptions): void {
     for (const timer of Object.values(this.#throttles)) timer?.cancel();
     this.#options.session.close(farewell);
   }
 
-  #publish({ packetId, message: sent, alias }: Publish, packetBytes: number): void {
+  #publish({ packetId, message: sent, alias }: PublishPacket, packetBytes: number): void {
     const { session, encoder, connection } = this.#options;
     const message =
       alias === undefined ? sent : (this.#aliases ??= new TopicAliases()).resolve(alias, sent);
@@ -188,7 +190,7 @@ export class Conversation implements Device {
         return encoder.acknowledge(kind, packetId, this.#counted(refusal), refusal.message);
       // Close the connection: with QoS 0 or before MQTT 5, no packet can report a refused PUBLISH,
       // and silence would look like success.
-      connection.refuse(reasonOf(refusal), `a message was refused: ${refusal.message}`);
+      connection.refuse(reasonForError(refusal), `a message was refused: ${refusal.message}`);
       return undefined;
     };
     session.publish(message, packetId, this.#request(bytes, answer));
@@ -196,7 +198,7 @@ export class Conversation implements Device {
 
   #suback(packetId: number, granted: readonly (Qos | ApiError)[]): Uint8Array {
     const codes = granted.map((one) =>
-      typeof one === 'number' ? one : REASONS[this.#counted(one)],
+      typeof one === 'number' ? one : REASON_CODES[this.#counted(one)],
     );
     const why = granted.find((one) => typeof one !== 'number')?.message;
     return this.#options.encoder.answerFilters('suback', packetId, codes, why);
@@ -208,11 +210,12 @@ export class Conversation implements Device {
         'protocolError',
         'DISCONNECT cannot set a session expiry if that of CONNECT was 0',
       );
-    const sendsWill = code !== REASONS.success;
+    const sendsWill = code !== REASON_CODES.success;
     this.#options.connection.leave({
       reason: sendsWill ? `disconnected with reason code 0x${code.toString(16)}` : 'disconnected',
       sendsWill,
-      expirySeconds: asked === undefined ? undefined : limitedExpiry(asked, this.#deps.config),
+      expirySeconds:
+        asked === undefined ? undefined : cappedSessionExpiry(asked, this.#deps.config),
     });
   }
 
@@ -234,7 +237,7 @@ export class Conversation implements Device {
   }
 
   #counted(refusal: ApiError): Reason {
-    const reason = reasonOf(refusal);
+    const reason = reasonForError(refusal);
     this.#deps.counters.errors(reason).add(1);
     return reason;
   }

@@ -4,15 +4,15 @@
  */
 import type { Buffer } from 'node:buffer';
 import { MQTT_LEVELS_MAX, isMqttName, parseSubscription } from '@relevo/domain/mqtt-names';
-import type { Message, Qos } from '@relevo/node/peers/calls/mqtt';
+import type { MqttMessage, Qos } from '@relevo/node/peers/calls/mqtt';
 import type { ConnectRequest, SubscribeRequest } from '../services/device.ts';
 import { SUBSCRIPTIONS_MAX } from '../services/subscriptions.ts';
-import { FieldReader, malformed } from './field-reader.ts';
-import { REASONS, Refusal } from './reasons.ts';
-import { DUP, FIRST_BYTE, MESSAGE_PROPERTIES, isPublish } from './wire.ts';
-import type { Properties, PropertyName, Version } from './wire.ts';
+import { FieldReader, malformedPacketError } from './field-reader.ts';
+import { REASON_CODES, Refusal } from './reasons.ts';
+import { DUP_FLAG, FIRST_BYTE, MESSAGE_PROPERTIES, isPublish } from './wire.ts';
+import type { Properties, PropertyName, MqttVersion } from './wire.ts';
 
-export interface Connect extends Pick<ConnectRequest, 'version' | 'cleanStart' | 'will'> {
+export interface ConnectPacket extends Pick<ConnectRequest, 'version' | 'cleanStart' | 'will'> {
   readonly isBridge: boolean;
   readonly keepAliveSeconds: number;
   readonly clientId: string;
@@ -21,18 +21,18 @@ export interface Connect extends Pick<ConnectRequest, 'version' | 'cleanStart' |
   readonly properties: Properties;
 }
 
-export interface Publish {
+export interface PublishPacket {
   readonly kind: 'publish';
   readonly packetId: number;
   /** The published message. Its topic name may be empty if `alias` is set. */
-  readonly message: Message;
+  readonly message: MqttMessage;
   readonly alias: number | undefined;
 }
 
 type Acknowledgement = 'puback' | 'pubrec' | 'pubrel' | 'pubcomp';
 
 export type Packet =
-  | Publish
+  | PublishPacket
   | { readonly kind: Acknowledgement; readonly packetId: number; readonly isRefusal: boolean }
   | {
       readonly kind: 'subscribe';
@@ -87,18 +87,21 @@ const FILTERS_MAX = 2 * SUBSCRIPTIONS_MAX;
  * Decodes a CONNECT packet. `onVersion` is called as soon as the MQTT version is known, because the
  * version decides how errors in the rest of the packet are reported.
  */
-export function decodeConnect(packet: Buffer, onVersion: (version: Version) => void): Connect {
+export function decodeConnect(
+  packet: Buffer,
+  onVersion: (version: MqttVersion) => void,
+): ConnectPacket {
   const reader = bodyOf(packet);
   const [name, level] = [reader.text(), reader.uint8()];
   const version = versionOf(name, level & ~BRIDGE_FLAG);
   onVersion(version);
   const flags = reader.uint8();
   const has = (flag: keyof typeof CONNECT_FLAGS): boolean => (flags & CONNECT_FLAGS[flag]) !== 0;
-  if (has('reserved')) throw malformed('the reserved flag of CONNECT is set');
+  if (has('reserved')) throw malformedPacketError('the reserved flag of CONNECT is set');
   if (!has('will') && (has('willQos') || has('willRetain')))
-    throw malformed('CONNECT has the flags of a will, but no will');
+    throw malformedPacketError('CONNECT has the flags of a will, but no will');
   if (version === '3.1.1' && has('password') && !has('user'))
-    throw malformed('a password needs a user name');
+    throw malformedPacketError('a password needs a user name');
   const keepAliveSeconds = reader.uint16();
   const properties = readProperties(reader, version, OF_CONNECT);
   if (properties.receiveMaximum === 0 || properties.maximumPacketSize === 0)
@@ -124,14 +127,14 @@ export function decodeConnect(packet: Buffer, onVersion: (version: Version) => v
 }
 
 /** Decodes any packet that follows CONNECT. A payload is a view of `packet`, not a copy. */
-export function decode(packet: Buffer, version: Version): Packet {
+export function decodePacket(packet: Buffer, version: MqttVersion): Packet {
   const reader = bodyOf(packet);
   return complete(reader, readBody(reader, version, packet.readUInt8(0)));
 }
 
-function readBody(reader: FieldReader, version: Version, firstByte: number): Packet {
+function readBody(reader: FieldReader, version: MqttVersion, firstByte: number): Packet {
   if (isPublish(firstByte)) return readPublish(reader, version, firstByte);
-  switch (version === '3.1' ? firstByte & ~DUP : firstByte) {
+  switch (version === '3.1' ? firstByte & ~DUP_FLAG : firstByte) {
     case FIRST_BYTE.puback:
       return readAcknowledgement(reader, version, 'puback');
     case FIRST_BYTE.pubrec:
@@ -157,15 +160,18 @@ function readBody(reader: FieldReader, version: Version, firstByte: number): Pac
     case FIRST_BYTE.connect:
       throw forbidden('a connection may send only one CONNECT');
     default:
-      throw malformed(`no packet that a client may send starts with 0x${firstByte.toString(16)}`);
+      throw malformedPacketError(
+        `no packet that a client may send starts with 0x${firstByte.toString(16)}`,
+      );
   }
 }
 
-function versionOf(name: string, level: number): Version {
+function versionOf(name: string, level: number): MqttVersion {
   if (name === 'MQIsdp' && level === 3) return '3.1';
   if (name === 'MQTT' && level === 4) return '3.1.1';
   if (name === 'MQTT' && level === 5) return '5';
-  if (name !== 'MQTT' && name !== 'MQIsdp') throw malformed('the protocol name is not MQTT');
+  if (name !== 'MQTT' && name !== 'MQIsdp')
+    throw malformedPacketError('the protocol name is not MQTT');
   throw new Refusal(
     'unsupportedVersion',
     `protocol level ${level} of ${name} is not supported: set the client to MQTT 3.1, 3.1.1 or 5`,
@@ -174,30 +180,30 @@ function versionOf(name: string, level: number): Version {
 
 function readWill(
   reader: FieldReader,
-  version: Version,
+  version: MqttVersion,
   qos: Qos,
   retain: boolean,
-): Connect['will'] {
+): ConnectPacket['will'] {
   const properties = readProperties(reader, version, OF_WILL);
   const name = reader.plainText();
   const message = messageOf({ name, payload: reader.binary(), qos, retain }, properties);
   return { message, delaySeconds: properties.willDelaySeconds ?? 0 };
 }
 
-function readPublish(reader: FieldReader, version: Version, flags: number): Publish {
+function readPublish(reader: FieldReader, version: MqttVersion, flags: number): PublishPacket {
   const qos = twoBits(flags >> 1, 'QoS');
-  if (qos === 0 && (flags & DUP) !== 0) throw malformed('DUP is set with QoS 0');
+  if (qos === 0 && (flags & DUP_FLAG) !== 0) throw malformedPacketError('DUP is set with QoS 0');
   const name = reader.plainText();
   const packetId = qos === 0 ? 0 : readPacketId(reader);
   const properties = readProperties(reader, version, OF_PUBLISH);
   const message = messageOf(
-    { name, payload: reader.rest(), qos, retain: (flags & 1) !== 0 },
+    { name, payload: reader.remainingBytes(), qos, retain: (flags & 1) !== 0 },
     properties,
   );
   return { kind: 'publish', packetId, message, alias: properties.topicAlias };
 }
 
-function messageOf(plain: Message, properties: Properties): Message {
+function messageOf(plain: MqttMessage, properties: Properties): MqttMessage {
   const { topicAlias, willDelaySeconds: _, ...own } = properties;
   if (plain.name !== '' || topicAlias === undefined) checkName(plain.name);
   if (own.responseTopic !== undefined) checkName(own.responseTopic);
@@ -212,21 +218,25 @@ function checkName(name: string): void {
   );
 }
 
-function readAcknowledgement(reader: FieldReader, version: Version, kind: Acknowledgement): Packet {
+function readAcknowledgement(
+  reader: FieldReader,
+  version: MqttVersion,
+  kind: Acknowledgement,
+): Packet {
   const packetId = readPacketId(reader);
-  const isRefusal = readCode(reader, version) >= REASONS.unspecified;
+  const isRefusal = readCode(reader, version) >= REASON_CODES.unspecified;
   if (reader.hasMore) readProperties(reader, version, ['reasonString']);
   return { kind, packetId, isRefusal };
 }
 
-function readSubscribe(reader: FieldReader, version: Version): Packet {
+function readSubscribe(reader: FieldReader, version: MqttVersion): Packet {
   const packetId = readPacketId(reader);
   const identifier = readProperties(reader, version, ['subscriptionId']).subscriptionId;
   if (identifier === 0) throw forbidden('a Subscription Identifier must not be 0');
   const requests = readFilters(reader, (filter, isShared): SubscribeRequest => {
     const options = reader.uint8();
     if (options > (version === '5' ? 0x3f : 0x03))
-      throw malformed('a reserved option of SUBSCRIBE is set');
+      throw malformedPacketError('a reserved option of SUBSCRIBE is set');
     const noLocal = (options & 0x04) !== 0;
     if (noLocal && isShared) throw forbidden('a shared subscription cannot have No Local');
     return {
@@ -268,19 +278,19 @@ function readPacketId(reader: FieldReader): number {
   return packetId;
 }
 
-const readCode = (reader: FieldReader, version: Version): number =>
-  version === '5' && reader.hasMore ? reader.uint8() : REASONS.success;
+const readCode = (reader: FieldReader, version: MqttVersion): number =>
+  version === '5' && reader.hasMore ? reader.uint8() : REASON_CODES.success;
 
 const readProperties = (
   reader: FieldReader,
-  version: Version,
+  version: MqttVersion,
   allowed: readonly PropertyName[],
 ): Properties => (version === '5' ? reader.properties(allowed) : {});
 
 function twoBits(bits: number, field: string): 0 | 1 | 2 {
   const value = bits & 3;
   if (value === 0 || value === 1 || value === 2) return value;
-  throw malformed(`${field} is 3`);
+  throw malformedPacketError(`${field} is 3`);
 }
 
 function bodyOf(packet: Buffer): FieldReader {
@@ -291,7 +301,7 @@ function bodyOf(packet: Buffer): FieldReader {
 }
 
 function complete<Decoded>(reader: FieldReader, decoded: Decoded): Decoded {
-  if (reader.hasMore) throw malformed('it has bytes after its last field');
+  if (reader.hasMore) throw malformedPacketError('it has bytes after its last field');
   return decoded;
 }
 

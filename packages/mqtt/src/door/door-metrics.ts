@@ -1,7 +1,7 @@
 import type { Counter, Metrics } from '@relevo/base/ports';
 import type { Reason } from './reasons.ts';
 
-export class DoorMetrics {
+export class MqttMetrics {
   readonly received: Counter;
   readonly sent: Counter;
   readonly oversized: Counter;

@@ -1,12 +1,18 @@
 /** Encodes the MQTT packets that the broker sends to clients. */
 import { Buffer } from 'node:buffer';
 import { isMqttName } from '@relevo/domain/mqtt-names';
-import type { Message } from '@relevo/node/peers/calls/mqtt';
+import type { MqttMessage } from '@relevo/node/peers/calls/mqtt';
 import type { Delivery } from '../services/device.ts';
-import { REASONS, RETURN_CODES } from './reasons.ts';
+import { REASON_CODES, CONNACK_RETURN_CODES } from './reasons.ts';
 import type { Reason } from './reasons.ts';
-import { DISALLOWED, FIRST_BYTE, MESSAGE_PROPERTIES, PROPERTIES, USER_PROPERTY } from './wire.ts';
-import type { Properties, PropertyName, Version } from './wire.ts';
+import {
+  DISALLOWED_CHARACTERS,
+  FIRST_BYTE,
+  MESSAGE_PROPERTIES,
+  PROPERTIES,
+  USER_PROPERTY,
+} from './wire.ts';
+import type { Properties, PropertyName, MqttVersion } from './wire.ts';
 
 const FIELD_BYTES_MAX = 0xffff;
 /** Payloads up to this size are copied for each receiver. Larger ones are shared. */
@@ -23,7 +29,7 @@ const OF_CONNACK: readonly PropertyName[] = [
 export const PINGRESP: Uint8Array = Uint8Array.of(FIRST_BYTE.pingresp, 0);
 
 /** A PUBLISH without its packet id, so that many receivers can share it. */
-export interface Template {
+export interface PublishTemplate {
   readonly head: Uint8Array;
   /** The byte position in the encoded packet (`head`) for each receiver's packet id. */
   readonly idAt: number;
@@ -32,19 +38,19 @@ export interface Template {
 }
 
 /** Caches each message's encoded PUBLISH packets, indexed by MQTT version and packet flags. */
-const templates = new WeakMap<Message, (Template & Pick<Delivery, 'expirySeconds'>)[]>();
+const templates = new WeakMap<MqttMessage, (PublishTemplate & Pick<Delivery, 'expirySeconds'>)[]>();
 
 /**
  * Encodes packets for one client, within the version and limits of its CONNECT. An empty result
  * means that there is nothing to send.
  */
-export class Encoder {
-  readonly version: Version;
+export class PacketEncoder {
+  readonly version: MqttVersion;
   readonly #bytesMax: number;
   readonly #wantsProblems: boolean;
 
   constructor(
-    version: Version,
+    version: MqttVersion,
     { maximumPacketSize = 2 ** 28, wantsProblems = true }: Properties = {},
   ) {
     this.version = version;
@@ -55,18 +61,22 @@ export class Encoder {
   accept(isResumed: boolean, properties: Properties): Uint8Array {
     const told = this.#block(propertyParts(properties, OF_CONNACK));
     const isPresent = isResumed && this.version !== '3.1';
-    return packet(FIRST_BYTE.connack, [[Number(isPresent), REASONS.success], ...told]);
+    return packet(FIRST_BYTE.connack, [[Number(isPresent), REASON_CODES.success], ...told]);
   }
 
   /** Encodes a CONNACK that refuses the client. Empty if its version has no code for `reason`. */
   refuse(reason: Reason, why: string): Uint8Array {
-    const code = (this.version === '5' ? REASONS : RETURN_CODES)[reason];
-    return code === undefined ? NOTHING : this.#explained(FIRST_BYTE.connack, [0, code], why);
+    const code = (this.version === '5' ? REASON_CODES : CONNACK_RETURN_CODES)[reason];
+    return code === undefined
+      ? NOTHING
+      : this.#withReasonString(FIRST_BYTE.connack, [0, code], why);
   }
 
   disconnect(reason: Reason, why: string): Uint8Array {
-    const code = REASONS[reason === 'unavailable' ? 'busy' : reason];
-    return this.version === '5' ? this.#explained(FIRST_BYTE.disconnect, [code], why) : NOTHING;
+    const code = REASON_CODES[reason === 'unavailable' ? 'busy' : reason];
+    return this.version === '5'
+      ? this.#withReasonString(FIRST_BYTE.disconnect, [code], why)
+      : NOTHING;
   }
 
   acknowledge(
@@ -77,9 +87,9 @@ export class Encoder {
   ): Uint8Array {
     if (reason === 'success' || this.version !== '5')
       return Uint8Array.of(FIRST_BYTE[kind], 2, packetId >> 8, packetId);
-    return this.#explained(
+    return this.#withReasonString(
       FIRST_BYTE[kind],
-      [...uint16(packetId), REASONS[reason]],
+      [...uint16(packetId), REASON_CODES[reason]],
       this.#wantsProblems ? why : undefined,
     );
   }
@@ -91,8 +101,9 @@ export class Encoder {
     codes: readonly number[],
     why?: string,
   ): Uint8Array {
-    const old = kind === 'suback' ? codes.map((code) => Math.min(code, REASONS.unspecified)) : [];
-    return this.#explained(
+    const old =
+      kind === 'suback' ? codes.map((code) => Math.min(code, REASON_CODES.unspecified)) : [];
+    return this.#withReasonString(
       FIRST_BYTE[kind],
       uint16(packetId),
       this.#wantsProblems ? why : undefined,
@@ -101,7 +112,7 @@ export class Encoder {
   }
 
   /** Encodes a PUBLISH, or returns undefined if it is too large for this client. */
-  publish(delivery: Delivery): Template | undefined {
+  publish(delivery: Delivery): PublishTemplate | undefined {
     const { message, qos, retain, isDuplicate, expirySeconds, identifiers } = delivery;
     const flags = (isDuplicate ? 8 : 0) | (qos << 1) | (retain ? 1 : 0);
     const variant = 2 * flags + (this.version === '5' ? 1 : 0);
@@ -123,7 +134,7 @@ export class Encoder {
   }
 
   /** Encodes a packet with a reason string, which is left out if it makes the packet too large. */
-  #explained(
+  #withReasonString(
     firstByte: number,
     before: Part,
     reasonString: string | undefined,
@@ -137,7 +148,7 @@ export class Encoder {
     if (bytes.length <= this.#bytesMax) return bytes;
     return reasonString === undefined
       ? NOTHING
-      : this.#explained(firstByte, before, undefined, after);
+      : this.#withReasonString(firstByte, before, undefined, after);
   }
 
   #block(properties: readonly Part[]): Part[] {
@@ -188,7 +199,9 @@ function integer(type: string, value: number): number[] {
 /** Encodes a string or bytes with a 16-bit length prefix. Undefined if the value is too long. */
 function sized(value: string | Uint8Array): Part[] | undefined {
   const bytes =
-    typeof value === 'string' ? Buffer.from(value.replaceAll(DISALLOWED, '\ufffd')) : value;
+    typeof value === 'string'
+      ? Buffer.from(value.replaceAll(DISALLOWED_CHARACTERS, '\ufffd'))
+      : value;
   return bytes.length > FIELD_BYTES_MAX ? undefined : [uint16(bytes.length), bytes];
 }
 

@@ -1,12 +1,12 @@
 import { isUtf8, type Buffer } from 'node:buffer';
 import { Refusal } from './reasons.ts';
-import { DISALLOWED, PROPERTIES, USER_PROPERTY } from './wire.ts';
+import { DISALLOWED_CHARACTERS, PROPERTIES, USER_PROPERTY } from './wire.ts';
 import type { Properties, PropertyName } from './wire.ts';
 
 /** Limit for user properties in one packet. Each takes far more memory than its encoded bytes. */
 const ITEMS_MAX = 1000;
 
-export const malformed = (what: string): Refusal =>
+export const malformedPacketError = (what: string): Refusal =>
   new Refusal('malformedPacket', `malformed packet: ${what}`);
 
 /** Reads the fields of one packet. All methods throw a Refusal for invalid input. */
@@ -46,7 +46,7 @@ export class FieldReader {
       value |= (byte & 0x7f) << shift;
       if (byte < 0x80) return value;
     }
-    throw malformed('a number has more than four bytes');
+    throw malformedPacketError('a number has more than four bytes');
   }
 
   /**
@@ -61,21 +61,21 @@ export class FieldReader {
     const start = this.#advance(this.uint16());
     const text = this.#bytes.toString('utf8', start, this.#at);
     if (text.includes('\ufffd') && !isUtf8(this.#bytes.subarray(start, this.#at)))
-      throw malformed('a text is not UTF-8');
-    if (text.includes('\0')) throw malformed('a text has U+0000');
+      throw malformedPacketError('a text is not UTF-8');
+    if (text.includes('\0')) throw malformedPacketError('a text has U+0000');
     return text;
   }
 
   /** Reads a string that other clients may get, refusing control characters and non-characters. */
   plainText(): string {
     const text = this.text();
-    if (text.search(DISALLOWED) >= 0)
-      throw malformed('a text has a control character or a non-character');
+    if (text.search(DISALLOWED_CHARACTERS) >= 0)
+      throw malformedPacketError('a text has a control character or a non-character');
     return text;
   }
 
   /** Reads the rest of the packet, as a view without copying. */
-  rest(): Uint8Array {
+  remainingBytes(): Uint8Array {
     return this.#bytes.subarray(this.#advance(this.#bytes.length - this.#at));
   }
 
@@ -93,18 +93,18 @@ export class FieldReader {
         continue;
       }
       const name = allowed.find((one) => PROPERTIES[one][0] === id);
-      if (name === undefined) throw malformed(`property ${id} is not allowed here`);
+      if (name === undefined) throw malformedPacketError(`property ${id} is not allowed here`);
       if (name in found) throw new Refusal('protocolError', `property ${id} is there twice`);
       found[name] = this[PROPERTIES[name][1]]();
     }
-    if (this.#at > end) throw malformed('the properties are longer than announced');
+    if (this.#at > end) throw malformedPacketError('the properties are longer than announced');
     return found;
   }
 
   /** Consumes `length` bytes, and returns the position at which they start. */
   #advance(length: number): number {
     this.#at += length;
-    if (this.#at > this.#bytes.length) throw malformed('it ends within a field');
+    if (this.#at > this.#bytes.length) throw malformedPacketError('it ends within a field');
     return this.#at - length;
   }
 }

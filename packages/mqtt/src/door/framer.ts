@@ -4,7 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import type { ProtocolMatcher } from '@relevo/base/ports';
-import { malformed } from './field-reader.ts';
+import { malformedPacketError } from './field-reader.ts';
 import { Refusal } from './reasons.ts';
 import { FIRST_BYTE } from './wire.ts';
 
@@ -17,7 +17,7 @@ const LENGTH_BYTES_MAX = 4;
  */
 export const startsWithConnect: ProtocolMatcher = ([first]) => first === FIRST_BYTE.connect;
 
-export class Framer {
+export class PacketFramer {
   /** The received bytes. Those before `#start` belong to earlier packets, and never change. */
   #buffer: Buffer = EMPTY;
   #start = 0;
@@ -83,6 +83,6 @@ export class Framer {
       length |= (byte & 0x7f) << (7 * (count - 1));
       if (byte < 0x80) return 1 + count + length;
     }
-    throw malformed('its length has more than four bytes');
+    throw malformedPacketError('its length has more than four bytes');
   }
 }

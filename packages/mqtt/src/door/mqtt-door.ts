@@ -1,20 +1,20 @@
 /** The listeners for MQTT clients and their connections, as a component of a broker. */
-import { HeldBytes } from '@relevo/base/held-bytes';
+import { PartialRequestBudget } from '@relevo/base/held-bytes';
 import type { Listener, Ports, Socket, TimerHandle, WebSocketOptions } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
-import type { Component } from '@relevo/node/component';
-import { securityOf } from '@relevo/node/config/listener-security';
+import type { NodeComponent } from '@relevo/node/component';
+import { listenerSecurityOf } from '@relevo/node/config/listener-security';
 import type { ListenerSecurity } from '@relevo/node/config/listener-security';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
-import type { Produces } from '@relevo/services/core/produces';
-import { Connection, REVIEW_EVERY_MS } from './connection.ts';
-import type { ConnectionDeps } from './connection.ts';
-import { DoorMetrics } from './door-metrics.ts';
+import type { ProduceRequestHandler } from '@relevo/services/core/produces';
+import { MqttConnection, TIMEOUT_CHECK_INTERVAL_MS } from './connection.ts';
+import type { MqttConnectionDeps } from './connection.ts';
+import { MqttMetrics } from './door-metrics.ts';
 import { startsWithConnect } from './framer.ts';
 import { RequestBudget } from './request-budget.ts';
-import { siteRefusal } from './sites.ts';
-import { UnreadParts } from './unread-parts.ts';
+import { originRefusal } from './sites.ts';
+import { UnreadBuffers } from './unread-parts.ts';
 
 /** How long open requests may take when the broker stops. Clients then have as long to close their side. */
 const GRACE_MS = 500;
@@ -26,17 +26,17 @@ export type MqttDoorDeps = Pick<
   Ports,
   'clock' | 'timers' | 'random' | 'logger' | 'metrics' | 'sockets' | 'threadBudget'
 > &
-  Pick<ConnectionDeps, 'mqtt' | 'traffic' | 'logins' | 'sessions' | 'quotas'> & {
+  Pick<MqttConnectionDeps, 'mqtt' | 'traffic' | 'logins' | 'sessions' | 'quotas'> & {
     readonly fetchBudget: FetchBudget;
-    readonly produces: Pick<Produces, 'pool'>;
+    readonly produces: Pick<ProduceRequestHandler, 'pool'>;
   };
 
-export class MqttDoor implements Component {
+export class MqttDoor implements NodeComponent {
   readonly name = 'the MQTT protocol';
   readonly #config: NodeConfig;
   readonly #deps: MqttDoorDeps;
   readonly #listeners: Listener[] = [];
-  readonly #connections = new Set<Connection>();
+  readonly #connections = new Set<MqttConnection>();
   readonly #budget: RequestBudget;
   #review: TimerHandle | undefined;
   #isStopping = false;
@@ -53,16 +53,16 @@ export class MqttDoor implements Component {
     const shared = {
       config,
       budget: this.#budget,
-      unread: new UnreadParts(this.#deps.fetchBudget.responses),
-      unhandled: new HeldBytes(),
-      counters: new DoorMetrics(metrics, () => this.#connections.size),
+      unread: new UnreadBuffers(this.#deps.fetchBudget.responses),
+      unhandled: new PartialRequestBudget(),
+      counters: new MqttMetrics(metrics, () => this.#connections.size),
       isStopping: () => this.#isStopping,
     };
     for (const { listener, address } of config['listener.mqtt']) {
-      const security = securityOf(config, listener);
+      const security = listenerSecurityOf(config, listener);
       const deps = { ...this.#deps, ...shared, listener, security };
-      const accept = (socket: Socket): Connection => {
-        const connection = new Connection(socket, deps);
+      const accept = (socket: Socket): MqttConnection => {
+        const connection = new MqttConnection(socket, deps);
         this.#connections.add(connection);
         return connection;
       };
@@ -96,7 +96,7 @@ export class MqttDoor implements Component {
   }
 
   #webSocket(security: ListenerSecurity): WebSocketOptions {
-    const refusalOf = siteRefusal(this.#config, security);
+    const refusalOf = originRefusal(this.#config, security);
     return {
       subprotocols: ['mqtt', 'mqttv3.1'],
       messageBytesMax: JOINED_BYTES_MAX,
@@ -110,7 +110,7 @@ export class MqttDoor implements Component {
   }
 
   #reviewLater(): void {
-    this.#review = this.#deps.timers.after(REVIEW_EVERY_MS, () => {
+    this.#review = this.#deps.timers.after(TIMEOUT_CHECK_INTERVAL_MS, () => {
       for (const connection of this.#connections)
         if (!connection.review()) this.#connections.delete(connection);
       this.#reviewLater();

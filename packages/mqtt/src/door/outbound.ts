@@ -2,11 +2,11 @@
  * The outgoing side of an MQTT connection. It batches packets into one socket write per event loop
  * turn, and applies back-pressure when the client reads slowly.
  */
-import type { Holder } from '@relevo/base/held-bytes';
+import type { BufferingClient } from '@relevo/base/held-bytes';
 import type { Socket, Timers } from '@relevo/base/ports';
-import type { Traffic } from '../services/broker-status.ts';
-import type { Template } from './encode.ts';
-import type { UnreadParts } from './unread-parts.ts';
+import type { MqttTraffic } from '../services/broker-status.ts';
+import type { PublishTemplate } from './encode.ts';
+import type { UnreadBuffers } from './unread-parts.ts';
 import { WriteBatch } from './write-batch.ts';
 
 /**
@@ -15,25 +15,25 @@ import { WriteBatch } from './write-batch.ts';
 const BATCH_BYTES_MAX = 64 * 1024;
 const UNREAD_ANSWERS_MAX = 4096;
 
-export interface OutboundDeps {
+export interface PacketWriterDeps {
   readonly timers: Timers;
-  readonly unread: UnreadParts;
-  readonly traffic: Traffic;
+  readonly unread: UnreadBuffers;
+  readonly traffic: MqttTraffic;
 }
 
-export interface OutboundEvents extends Holder {
+export interface PacketWriterEvents extends BufferingClient {
   onDelivered(bytes: number): void;
 }
 
-export class Outbound {
+export class PacketWriter {
   readonly #socket: Socket;
-  readonly #events: OutboundEvents;
-  readonly #deps: OutboundDeps;
+  readonly #events: PacketWriterEvents;
+  readonly #deps: PacketWriterDeps;
   #batch: WriteBatch | undefined;
   #state: 'flowing' | 'blocked' | 'ended' = 'flowing';
   #unreadAnswers = 0;
 
-  constructor(socket: Socket, events: OutboundEvents, deps: OutboundDeps) {
+  constructor(socket: Socket, events: PacketWriterEvents, deps: PacketWriterDeps) {
     this.#socket = socket;
     this.#events = events;
     this.#deps = deps;
@@ -47,7 +47,7 @@ export class Outbound {
    * Whether the client keeps sending requests without reading the responses. Unread PUBLISH packets
    * do not count, because a slow subscriber's own packets must still be handled.
    */
-  get isClogged(): boolean {
+  get hasTooManyUnreadResponses(): boolean {
     return this.#state === 'blocked' && this.#unreadAnswers >= UNREAD_ANSWERS_MAX;
   }
 
@@ -59,7 +59,7 @@ export class Outbound {
     if (batch.bytes >= BATCH_BYTES_MAX) this.#flush();
   }
 
-  publish(template: Template, packetId: number): void {
+  publish(template: PublishTemplate, packetId: number): void {
     const batch = this.#current();
     batch.addPublish(template, packetId);
     this.#deps.traffic['messages/sent']++;

@@ -2,7 +2,7 @@
 import { ERRORS } from '@relevo/base/errors';
 import type { ApiError } from '@relevo/base/errors';
 
-export const REASONS = {
+export const REASON_CODES = {
   success: 0x00,
   noSubscriptionExisted: 0x11,
   unspecified: 0x80,
@@ -27,13 +27,13 @@ export const REASONS = {
   payloadInvalid: 0x99,
 } as const;
 
-export type Reason = keyof typeof REASONS;
+export type Reason = keyof typeof REASON_CODES;
 
 /**
  * Temporary reasons, for which a CONNECT is refused by closing without a CONNACK. MQTT.js and
  * Mosquitto's clients would take a CONNACK as final, and never connect again.
  */
-export const TRANSIENT: readonly Reason[] = ['unavailable', 'busy', 'shuttingDown'];
+export const TRANSIENT_REASONS: readonly Reason[] = ['unavailable', 'busy', 'shuttingDown'];
 
 /** An error that ends an MQTT connection. An MQTT 5 client is told the reason and the message. */
 export class Refusal extends Error {
@@ -47,7 +47,7 @@ export class Refusal extends Error {
 }
 
 /** Maps a service's error to the MQTT 5 reason code that reports it, in any kind of response. */
-export function reasonOf({ code }: ApiError): Reason {
+export function reasonForError({ code }: ApiError): Reason {
   if (ERRORS[code].status === 'PERMISSION_DENIED' || code === 'SASL_AUTHENTICATION_FAILED')
     return 'notAuthorized';
   if (code === 'INVALID_RECORD') return 'payloadInvalid';
@@ -55,7 +55,7 @@ export function reasonOf({ code }: ApiError): Reason {
 }
 
 /** The return codes of CONNACK in MQTT 3.1.1. For other reasons, the connection is closed without one. */
-export const RETURN_CODES: Readonly<Partial<Record<Reason, number>>> = {
+export const CONNACK_RETURN_CODES: Readonly<Partial<Record<Reason, number>>> = {
   success: 0,
   unsupportedVersion: 1,
   clientIdInvalid: 2,

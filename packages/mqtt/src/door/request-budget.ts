@@ -1,10 +1,10 @@
 /**
  * Limits unanswered MQTT requests, both per connection and for the whole broker. While the broker
- * applies back-pressure to producers (`ProducerGate`), the byte limit per connection is lower.
+ * applies back-pressure to producers (`ProducerBackpressure`), the byte limit per connection is lower.
  */
-import { LIGHT_BYTES_MAX } from '@relevo/services/core/producer-gate';
+import { LIGHT_PRODUCER_BYTES_MAX } from '@relevo/services/core/producer-gate';
 import type { ProducerPool } from '@relevo/services/core/producer-gate';
-import type { Produces } from '@relevo/services/core/produces';
+import type { ProduceRequestHandler } from '@relevo/services/core/produces';
 
 /** Limit for one connection's unanswered requests. Clients are told it as the Receive Maximum. */
 export const REQUESTS_MAX = 1024;
@@ -13,21 +13,21 @@ const BYTES_MAX = 64 * 1024 * 1024;
 /** The memory that is counted for each request in addition to its packet's bytes. */
 const OVERHEAD_BYTES = 1024;
 
-const heavyPart = (bytes: number): number => Math.max(0, bytes - LIGHT_BYTES_MAX);
+const heavyPart = (bytes: number): number => Math.max(0, bytes - LIGHT_PRODUCER_BYTES_MAX);
 
-export interface Requester {
+export interface BudgetedConnection {
   /** Called when the limits on unanswered requests may allow another, so the connection retries. */
   wake(): void;
 }
 
 export class RequestBudget {
-  readonly #open = new Map<Requester, { count: number; bytes: number }>();
+  readonly #open = new Map<BudgetedConnection, { count: number; bytes: number }>();
   /** Connections that wait for room under the limit for all connections, longest waiting first. */
-  readonly #waiting = new Set<Requester>();
+  readonly #waiting = new Set<BudgetedConnection>();
   readonly #heavy: ProducerPool;
   #bytes = 0;
 
-  constructor(produces: Pick<Produces, 'pool'>) {
+  constructor(produces: Pick<ProduceRequestHandler, 'pool'>) {
     // The callback fires when the broker stops throttling producers. It need not wake throttled
     // connections: each has unanswered requests, and is woken whenever one of those is answered.
     this.#heavy = produces.pool(() => undefined);
@@ -37,12 +37,12 @@ export class RequestBudget {
     return this.#open.size === 0;
   }
 
-  has(requester: Requester): boolean {
+  has(requester: BudgetedConnection): boolean {
     return this.#open.has(requester);
   }
 
   /** Whether an MQTT connection may start another request. If not, `requester.wake` is called when it should retry. */
-  admits(requester: Requester): boolean {
+  admits(requester: BudgetedConnection): boolean {
     const own = this.#open.get(requester);
     if (own !== undefined && (own.count >= REQUESTS_MAX || own.bytes >= CONNECTION_BYTES_MAX))
       return false;
@@ -52,14 +52,14 @@ export class RequestBudget {
     return false;
   }
 
-  take(requester: Requester, bytes: number): void {
+  take(requester: BudgetedConnection, bytes: number): void {
     const own = this.#open.get(requester) ?? { count: 0, bytes: 0 };
     if (own.count++ === 0) this.#open.set(requester, own);
     this.#count(own, bytes + OVERHEAD_BYTES);
     this.#bytes += bytes + OVERHEAD_BYTES;
   }
 
-  give(requester: Requester, bytes: number): void {
+  give(requester: BudgetedConnection, bytes: number): void {
     const own = this.#open.get(requester);
     if (own === undefined) return;
     if (--own.count === 0) this.#open.delete(requester);
@@ -69,7 +69,7 @@ export class RequestBudget {
   }
 
   /** Frees the budget held by a connection whose open requests will never be answered. */
-  forget(requester: Requester): void {
+  forget(requester: BudgetedConnection): void {
     const bytes = this.#open.get(requester)?.bytes ?? 0;
     this.#heavy.add(-heavyPart(bytes));
     this.#free(bytes);

@@ -1,4 +1,4 @@
-import type { Message } from '@relevo/node/peers/calls/mqtt';
+import type { MqttMessage } from '@relevo/node/peers/calls/mqtt';
 import { Refusal } from './reasons.ts';
 
 export const ALIASES_MAX = 64;
@@ -13,7 +13,7 @@ export class TopicAliases {
    * Sets the alias to the message's topic name, or fills in an empty name from the alias. Throws a
    * Refusal if the alias is invalid or unknown, or the names are too long in total.
    */
-  resolve(alias: number, message: Message): Message {
+  resolve(alias: number, message: MqttMessage): MqttMessage {
     if (alias === 0 || alias > ALIASES_MAX)
       throw new Refusal('aliasInvalid', `a topic alias must be 1 to ${ALIASES_MAX}, not ${alias}`);
     const name = this.#names.get(alias);

@@ -2,22 +2,22 @@
  * Counts the bytes that wait to be sent to slow MQTT subscribers against the broker's memory limit
  * for fetches. A payload buffer that several subscribers share is counted only once.
  */
-import type { Holder } from '@relevo/base/held-bytes';
-import type { Reservation, MemoryPool } from '@relevo/services/core/memory-pool';
+import type { BufferingClient } from '@relevo/base/held-bytes';
+import type { MemoryReservation, MemoryPool } from '@relevo/services/core/memory-pool';
 
-export class UnreadParts {
+export class UnreadBuffers {
   readonly #pool: MemoryPool;
   readonly #parts = new Map<
     Uint8Array,
-    { readonly reservation: Reservation; readonly clients: Set<Holder> }
+    { readonly reservation: MemoryReservation; readonly clients: Set<BufferingClient> }
   >();
-  readonly #byClient = new Map<Holder, Set<Uint8Array>>();
+  readonly #byClient = new Map<BufferingClient, Set<Uint8Array>>();
 
   constructor(pool: MemoryPool) {
     this.#pool = pool;
   }
 
-  add(client: Holder, parts: readonly Uint8Array[]): void {
+  add(client: BufferingClient, parts: readonly Uint8Array[]): void {
     for (const part of parts) {
       this.#byClient.set(client, (this.#byClient.get(client) ?? new Set()).add(part));
       const unread = this.#parts.get(part) ?? {
@@ -37,7 +37,7 @@ export class UnreadParts {
   }
 
   /** Stops counting a client's unread buffers, when it has read them all or is gone. */
-  remove(client: Holder): void {
+  remove(client: BufferingClient): void {
     for (const part of this.#byClient.get(client) ?? []) {
       const unread = this.#parts.get(part);
       unread?.clients.delete(client);

@@ -8,7 +8,7 @@
  */
 import type { ConnectRequest } from '../services/device.ts';
 
-export type Version = ConnectRequest['version'];
+export type MqttVersion = ConnectRequest['version'];
 
 /** The first byte of each packet type: its type and flags. Only the flags of PUBLISH vary. */
 export const FIRST_BYTE = {
@@ -29,7 +29,7 @@ export const FIRST_BYTE = {
 } as const;
 
 /** The flag of a repeated PUBLISH. MQTT 3.1 also sets it in PUBREL, SUBSCRIBE and UNSUBSCRIBE. */
-export const DUP = 0x08;
+export const DUP_FLAG = 0x08;
 
 export const isPublish = (firstByte: number): boolean => (firstByte & 0xf0) === FIRST_BYTE.publish;
 
@@ -38,7 +38,7 @@ const REQUEST_NAMES = new Map(
 );
 
 /** Returns the name of a packet's type, for reports on which requests use the event loop's time. */
-export const requestName = (firstByte: number): string =>
+export const packetTypeName = (firstByte: number): string =>
   REQUEST_NAMES.get(firstByte >> 4) ?? 'MQTT';
 
 export const PROPERTIES = {
@@ -93,4 +93,4 @@ export const MESSAGE_PROPERTIES: readonly PropertyName[] = [
  * Matches control characters and non-characters. A client may disconnect when it receives one, so a
  * single message could lock a subscriber out (MQTT 5, section 5.4.9).
  */
-export const DISALLOWED: RegExp = /[\p{Cc}\p{Noncharacter_Code_Point}]/gu;
+export const DISALLOWED_CHARACTERS: RegExp = /[\p{Cc}\p{Noncharacter_Code_Point}]/gu;

@@ -2,13 +2,13 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import type { TimerHandle } from '@relevo/base/ports';
 import { VERSION } from '@relevo/base/version';
-import type { Followed, RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
-import { overlap } from '@relevo/domain/mqtt-names';
+import type { ScannedTopics, RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
+import { filtersOverlap } from '@relevo/domain/mqtt-names';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
-import type { LoggedMessage } from '@relevo/node/peers/calls/mqtt';
-import type { Mapping } from './mapping.ts';
-import { messageIn, recordOf } from './messages.ts';
-import { hasEpochs } from './session-store.ts';
+import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
+import type { MqttTopicMapping } from './mapping.ts';
+import { recordToMessage, messageToRecord } from './messages.ts';
+import { supportsSessionEpochs } from './session-store.ts';
 import type { SessionStoreDeps } from './session-store.ts';
 
 const PREFIX = '$SYS/broker/';
@@ -17,27 +17,27 @@ const INTERVAL_MS = 10_000;
 const FRESH_MS = 1_000;
 
 /** The traffic counters that are published under `$SYS`. `messages/…` counts MQTT packets of all kinds. */
-export type Traffic = Record<
+export type MqttTraffic = Record<
   `${'bytes' | 'messages' | 'publish/messages'}/${'received' | 'sent'}`,
   number
 >;
 
-export interface BrokerStatusDeps extends SessionStoreDeps {
+export interface SysTopicsDeps extends SessionStoreDeps {
   readonly nodeId: number;
-  readonly retained: Coordinators<RetainedCalls, Followed>;
-  readonly mapping: Mapping;
+  readonly retained: Coordinators<RetainedCalls, ScannedTopics>;
+  readonly mapping: MqttTopicMapping;
   readonly devices: () => readonly { readonly subscriptionCount: number }[];
 }
 
-export interface StatusWatcher {
-  statusMeasured(messages: readonly LoggedMessage[]): void;
+export interface SysTopicWatcher {
+  statusMeasured(messages: readonly StoredMqttMessage[]): void;
 }
 
-export const asksForStatus = ({ filter }: { readonly filter: string }): boolean =>
-  filter.startsWith('$SYS/') && overlap(filter, `${PREFIX}#`);
+export const isSysFilter = ({ filter }: { readonly filter: string }): boolean =>
+  filter.startsWith('$SYS/') && filtersOverlap(filter, `${PREFIX}#`);
 
-export class BrokerStatus {
-  readonly traffic: Traffic = {
+export class SysTopics {
+  readonly traffic: MqttTraffic = {
     'bytes/received': 0,
     'bytes/sent': 0,
     'messages/received': 0,
@@ -45,30 +45,30 @@ export class BrokerStatus {
     'publish/messages/received': 0,
     'publish/messages/sent': 0,
   };
-  readonly #deps: BrokerStatusDeps;
+  readonly #deps: SysTopicsDeps;
   readonly #startMs: number;
-  readonly #watchers = new Set<StatusWatcher>();
-  #latest: { readonly atMs: number; readonly messages: Promise<LoggedMessage[]> } | undefined;
+  readonly #watchers = new Set<SysTopicWatcher>();
+  #latest: { readonly atMs: number; readonly messages: Promise<StoredMqttMessage[]> } | undefined;
   #timer: TimerHandle | undefined;
 
-  constructor(deps: BrokerStatusDeps) {
+  constructor(deps: SysTopicsDeps) {
     this.#deps = deps;
     this.#startMs = deps.clock.monotonicMs();
   }
 
-  current(): Promise<readonly LoggedMessage[]> {
+  current(): Promise<readonly StoredMqttMessage[]> {
     const atMs = this.#deps.clock.monotonicMs();
     if (this.#latest === undefined || atMs - this.#latest.atMs > FRESH_MS)
       this.#latest = { atMs, messages: this.#measure() };
     return this.#latest.messages;
   }
 
-  watch(watcher: StatusWatcher): void {
+  watch(watcher: SysTopicWatcher): void {
     this.#watchers.add(watcher);
     this.#reportLater();
   }
 
-  unwatch(watcher: StatusWatcher): void {
+  unwatch(watcher: SysTopicWatcher): void {
     this.#watchers.delete(watcher);
   }
 
@@ -90,7 +90,7 @@ export class BrokerStatus {
     if (this.#watchers.size > 0) this.#reportLater();
   }
 
-  async #measure(): Promise<LoggedMessage[]> {
+  async #measure(): Promise<StoredMqttMessage[]> {
     const { clock, coordinators, retained, mapping, nodeId: broker } = this.#deps;
     const [offline, kept] = await Promise.all([
       this.#sum(() => coordinators.callEach('countOffline', { broker }, FRESH_MS)),
@@ -111,11 +111,11 @@ export class BrokerStatus {
     return Object.entries(values).flatMap(([key, value]) => {
       if (value === undefined) return [];
       const name = PREFIX + key;
-      const record = recordOf(
+      const record = messageToRecord(
         { name, payload: utf8Encode(String(value)), qos: 0, retain: true },
         new Uint8Array(),
       );
-      return messageIn(record, name, {
+      return recordToMessage(record, name, {
         topic: mapping.topicOf(name),
         partition: '',
         offset: 0,
@@ -129,7 +129,7 @@ export class BrokerStatus {
    * if one of them cannot answer.
    */
   async #sum(ask: () => Promise<number>[]): Promise<number | undefined> {
-    const counts = hasEpochs(this.#deps)
+    const counts = supportsSessionEpochs(this.#deps)
       ? await Promise.all(ask()).catch(() => undefined)
       : undefined;
     return counts?.reduce((sum, count) => sum + count, 0);

@@ -10,26 +10,26 @@ import type {
   MqttClientList,
   MqttClientQuery,
 } from '@relevo/domain/mqtt-clients';
-import { EARLIEST, LATEST } from '@relevo/groups/log-offsets';
-import type { LogOffsets } from '@relevo/groups/log-offsets';
+import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '@relevo/groups/log-offsets';
+import type { LogOffsetLookup } from '@relevo/groups/log-offsets';
 import type { Caller } from '@relevo/services/core/caller';
 import { withRetries } from '@relevo/services/core/failover-retries';
-import type { Connections, ConnectionsDeps } from './connections.ts';
-import { partitionAt } from './mapped-logs.ts';
+import type { MqttConnectionRegistry, MqttConnectionRegistryDeps } from './connections.ts';
+import { partitionByKey } from './mapped-logs.ts';
 import type { Partition } from './mapped-logs.ts';
 import { callCoordinator } from './session-store.ts';
 
 const INSPECT_MS = 3_000;
 
-export interface MqttClientsDeps extends ConnectionsDeps {
-  readonly connections: Connections;
-  readonly offsets: LogOffsets;
+export interface MqttClientAdminDeps extends MqttConnectionRegistryDeps {
+  readonly connections: MqttConnectionRegistry;
+  readonly offsets: LogOffsetLookup;
 }
 
-export class MqttClients {
-  readonly #deps: MqttClientsDeps;
+export class MqttClientAdmin {
+  readonly #deps: MqttClientAdminDeps;
 
-  constructor(deps: MqttClientsDeps) {
+  constructor(deps: MqttClientAdminDeps) {
     this.#deps = deps;
   }
 
@@ -71,7 +71,7 @@ export class MqttClients {
     const { subscriptions, progress } = (live?.status === 'fulfilled' && live.value) || stored;
     const measured = await Promise.all(
       Object.entries(progress?.positions ?? {}).flatMap(([key, offset]) => {
-        const partition = partitionAt(image(), key);
+        const partition = partitionByKey(image(), key);
         return partition === undefined ? [] : [this.#measure(partition, offset)];
       }),
     );
@@ -143,7 +143,9 @@ export class MqttClients {
     offset: number,
   ): Promise<{ position: MqttClientDetails['positions'][number]; missed: number }> {
     const found = await Promise.allSettled(
-      [EARLIEST, LATEST].map((which) => this.#deps.offsets.find(topic, partition, which)),
+      [EARLIEST_TIMESTAMP, LATEST_TIMESTAMP].map((which) =>
+        this.#deps.offsets.find(topic, partition, which),
+      ),
     );
     const [start = offset, end] = found.map((one) =>
       one.status === 'fulfilled' ? Math.max(one.value, offset) : undefined,

@@ -15,23 +15,23 @@ import type {
   StoredClient,
   Will,
 } from '@relevo/coordination/mqtt/session-calls';
-import { IN_FLIGHT_MAX } from '@relevo/node/config/mqtt-config';
+import { MQTT_IN_FLIGHT_MAX } from '@relevo/node/config/mqtt-config';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
 import { MQTT_INSPECT } from '@relevo/node/peers/calls/mqtt';
-import { CLUSTER } from '@relevo/services/core/access';
+import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import { userOf } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
 import { withRetries } from '@relevo/services/core/failover-retries';
-import type { Arrival, ConnectRequest, DeviceSession } from './device.ts';
-import { partitionAt } from './mapped-logs.ts';
-import { recordOf } from './messages.ts';
-import { Predecessors } from './predecessors.ts';
-import { outboxEntry, payloadRefusal, place } from './publisher.ts';
-import { callCoordinator, hasEpochs, sessionLost } from './session-store.ts';
-import { Session } from './session.ts';
-import type { SessionDeps } from './session.ts';
-import { isShared } from './subscriptions.ts';
+import type { ConnectArrival, ConnectRequest, DeviceSession } from './device.ts';
+import { partitionByKey } from './mapped-logs.ts';
+import { messageToRecord } from './messages.ts';
+import { SessionTakeover } from './predecessors.ts';
+import { outboxEntry, schemaViolationError, assignPartition } from './publisher.ts';
+import { callCoordinator, supportsSessionEpochs, sessionLostError } from './session-store.ts';
+import { MqttSession } from './session.ts';
+import type { MqttSessionDeps } from './session.ts';
+import { isSharedSubscription } from './subscriptions.ts';
 import { sessionOwner } from './users.ts';
 
 const HEARTBEAT_MS = 1_000;
@@ -51,18 +51,18 @@ const CLIENT_ID_LENGTH_MAX = 1_024;
 const ATTEMPTS_MAX = 5;
 
 export const clientIdProblem = (clientId: string): string | undefined =>
-  isShared(clientId) || clientId.length > CLIENT_ID_LENGTH_MAX
+  isSharedSubscription(clientId) || clientId.length > CLIENT_ID_LENGTH_MAX
     ? `use a client id of up to ${CLIENT_ID_LENGTH_MAX} characters that does not start with $share/`
     : undefined;
 
-export interface ConnectionsDeps extends SessionDeps {
+export interface MqttConnectionRegistryDeps extends MqttSessionDeps {
   readonly nodeId: BrokerId;
   readonly isIsolated: () => boolean;
   readonly brokerCalls: BrokerCalls;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
 }
 
-export interface OpenRequest extends ConnectRequest {
+export interface OpenSessionRequest extends ConnectRequest {
   readonly clientId: string;
   /** When the CONNECT was read from the socket, in monotonic ms. Undefined for the broker's internal sessions. */
   readonly readMs?: number | undefined;
@@ -78,34 +78,34 @@ export interface OpenRequest extends ConnectRequest {
   readonly mayFollow?: (other: StoredClient) => boolean;
 }
 
-interface Slot extends Pick<OpenRequest, 'clientId' | 'readMs'> {
+interface Slot extends Pick<OpenSessionRequest, 'clientId' | 'readMs'> {
   /** The connection's session, or undefined while it is still connecting. */
-  session?: Session;
+  session?: MqttSession;
   /** The partition of the internal MQTT sessions topic that stores this session. */
   shard?: number | undefined;
 }
 
-export class Connections {
+export class MqttConnectionRegistry {
   /**
    * Asks a broker for the present state of a connection's session. The result is undefined if the
    * broker has no such connection.
    */
   readonly inspect: BrokerCall<ConnectionId, SessionState | undefined>;
-  readonly #deps: ConnectionsDeps;
-  readonly #predecessors: Predecessors;
+  readonly #deps: MqttConnectionRegistryDeps;
+  readonly #takeover: SessionTakeover;
   /** The MQTT connections of this broker, by the number that each gets when it is opened. */
   readonly #slots = new Map<number, Slot>();
   #host = '';
   #lastSerial = 0;
   #timer: TimerHandle | undefined;
-  #beatMs = -Infinity;
+  #heartbeatMs = -Infinity;
   #isStopped = false;
 
-  constructor(deps: ConnectionsDeps) {
+  constructor(deps: MqttConnectionRegistryDeps) {
     this.#deps = deps;
     const find = ({ host, serial }: ConnectionId): Slot | undefined =>
       host === this.#host ? this.#slots.get(serial) : undefined;
-    this.#predecessors = new Predecessors(find, deps);
+    this.#takeover = new SessionTakeover(find, deps);
     this.inspect = deps.brokerCalls.define(MQTT_INSPECT, async (id) => {
       const session = find(id)?.session;
       return session?.isDetached === false
@@ -122,7 +122,7 @@ export class Connections {
   async connect(
     caller: Caller,
     request: ConnectRequest,
-    { readMs, isAbandoned }: Arrival,
+    { readMs, isAbandoned }: ConnectArrival,
   ): Promise<DeviceSession> {
     const { clientId } = caller;
     const problem = clientIdProblem(clientId);
@@ -145,31 +145,31 @@ export class Connections {
         !(mayBeNewer(connection) && ageMs >= 0 && ageMs < waitedMs()) &&
         (!isAbandoned() || (state !== 'connected' && !(state === 'offline' && request.cleanStart))),
       mayFollow: ({ connection }) => !(mayBeNewer(connection) && arrivedMs < stalls.lastEndMs()),
-      receiveMaximum: Math.min(request.receiveMaximum, IN_FLIGHT_MAX),
+      receiveMaximum: Math.min(request.receiveMaximum, MQTT_IN_FLIGHT_MAX),
     });
     if (request.will === undefined || !isAbandoned() || waitedMs() <= PROMPT_MS) return session;
     session.close({ reason: 'connection lost before CONNACK', sendsWill: false });
     throw new ApiError('REQUEST_TIMED_OUT', 'the client did not wait for CONNACK');
   }
 
-  async open(caller: Caller, request: OpenRequest): Promise<Session> {
+  async open(caller: Caller, request: OpenSessionRequest): Promise<MqttSession> {
     const { clientId, readMs } = request;
     this.#host ||= uuidFromBytes(this.#deps.random.bytes(16));
     const id = { clientId, connection: { host: this.#host, serial: ++this.#lastSerial } };
     const slot: Slot = { clientId, readMs };
     const onClosed = (): void => void this.#slots.delete(id.connection.serial);
     this.#slots.set(id.connection.serial, slot);
-    this.#beatLater();
+    this.#scheduleHeartbeats();
     try {
       const state = await this.#take(caller, request, id);
-      const onDoubt = (sinceMs: number): void => this.#hurry(sinceMs);
-      const session = new Session(
+      const onDoubt = (sinceMs: number): void => this.#heartbeatSoon(sinceMs);
+      const session = new MqttSession(
         { ...request, ...state, id, caller, onDoubt, onClosed },
         this.#deps,
       );
       if (state.isResumed) await session.resume(state);
       slot.session = session;
-      if (this.#isStopped) session.fail(sessionLost());
+      if (this.#isStopped) session.fail(sessionLostError());
       return session;
     } catch (error) {
       onClosed();
@@ -178,9 +178,9 @@ export class Connections {
   }
 
   /** The sessions of connected devices, without the internal sessions of shared subscriptions. */
-  get devices(): Session[] {
+  get devices(): MqttSession[] {
     return [...this.#slots.values()].flatMap(({ session }) =>
-      session?.isDetached === false && session.caller !== CLUSTER ? session : [],
+      session?.isDetached === false && session.caller !== INTERNAL_CALLER ? session : [],
     );
   }
 
@@ -199,36 +199,36 @@ export class Connections {
     );
     this.#isStopped = true;
     this.#timer?.cancel();
-    if (!isAbrupt && sessions.length > 0) await this.#atMost(STOP_MS, closed);
-    for (const session of sessions) session.fail(sessionLost());
+    if (!isAbrupt && sessions.length > 0) await this.#waitAtMost(STOP_MS, closed);
+    for (const session of sessions) session.fail(sessionLostError());
   }
 
   async #take(
     caller: Caller,
-    request: OpenRequest,
+    request: OpenSessionRequest,
     id: OfConnection,
   ): Promise<SessionState & { isResumed: boolean; confirmedMs: number; epoch: number }> {
     const { clock, nodeId: broker, image, freshness } = this.#deps;
     const { clientId, cleanStart, version, expirySeconds } = request;
-    const user = caller === CLUSTER ? '' : userOf(caller.principal);
+    const user = caller === INTERNAL_CALLER ? '' : userOf(caller.principal);
     const owner = sessionOwner(image(), user);
     const client = { ...id, ...owner, broker, address: caller.address, version, expirySeconds };
     const will = request.will && (await this.#willOf(caller, request.will));
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const previous = await callCoordinator(this.#deps, 'admit', { clientId, user }, clientId);
       if (previous !== null && !request.mayReplace(previous)) break;
-      if (previous?.state === 'connected') await this.#predecessors.evict(previous);
+      if (previous?.state === 'connected') await this.#takeover.evict(previous);
       else if (will !== undefined) {
-        const others = await this.#predecessors.withWill(will);
+        const others = await this.#takeover.clientsWithSameWill(will);
         if (others.some((other) => request.mayFollow?.(other) === false)) break;
-        await Promise.all(others.map((other) => this.#predecessors.settle(other)));
+        await Promise.all(others.map((other) => this.#takeover.awaitWill(other)));
       }
       const confirmedMs = clock.monotonicMs();
       // Each connection of a client gets a higher epoch, so that partition leaders can refuse
       // writes from its older connections. The epoch is at least the current time in ms, so it
       // increases even if the session that held the previous epoch was deleted.
       const epoch =
-        hasEpochs(this.#deps) || previous?.epoch !== undefined
+        supportsSessionEpochs(this.#deps) || previous?.epoch !== undefined
           ? Math.max((previous?.epoch ?? 0) + 1, Math.floor(clock.wallMs()))
           : 0;
       const wanted = {
@@ -250,7 +250,7 @@ export class Connections {
       if (state.hasOutbox) await callCoordinator(this.#deps, 'flush', { clientId }, clientId);
       // If the session has a stored offset for a partition that this broker does not know, wait for
       // current metadata. Otherwise a new partition would be mistaken for a deleted one.
-      if (Object.keys(state.progress?.positions ?? {}).some((key) => !partitionAt(image(), key)))
+      if (Object.keys(state.progress?.positions ?? {}).some((key) => !partitionByKey(image(), key)))
         await withRetries(this.#deps, () => freshness.untilCurrent());
       return { ...state, confirmedMs, epoch };
     }
@@ -268,16 +268,16 @@ export class Connections {
     const { name } = message;
     const refusal = rights.publishRefusal(caller, name, mapping.topicOf(name));
     if (refusal !== undefined) throw refusal;
-    const record = recordOf(message, utf8Encode(caller.clientId));
-    const placed = place(this.#deps, record, await logs.open(mapping.topicOf(name)));
+    const record = messageToRecord(message, utf8Encode(caller.clientId));
+    const placed = assignPartition(this.#deps, record, await logs.open(mapping.topicOf(name)));
     if (placed instanceof ApiError) throw placed;
-    const invalid = await payloadRefusal(this.#deps, caller, message, placed.topic);
+    const invalid = await schemaViolationError(this.#deps, caller, message, placed.topic);
     if (invalid !== undefined) throw invalid;
     const entry = outboxEntry(placed, record, { clientId: caller.clientId, epoch: 0 });
     return { ...entry, name, delaySeconds, principal: caller.principal, host: caller.host };
   }
 
-  #beatLater(): void {
+  #scheduleHeartbeats(): void {
     if (this.#isStopped) return;
     const { timers, clock } = this.#deps;
     this.#timer ??= timers.after(HEARTBEAT_MS, () => {
@@ -285,20 +285,20 @@ export class Connections {
       const nowMs = clock.monotonicMs();
       for (const { session } of this.#slots.values())
         session?.review(nowMs, this.#deps.isIsolated());
-      this.#beatAll(nowMs);
-      if (this.#slots.size > 0) this.#beatLater();
+      this.#sendHeartbeats(nowMs);
+      if (this.#slots.size > 0) this.#scheduleHeartbeats();
     });
   }
 
-  #hurry(sinceMs: number): void {
+  #heartbeatSoon(sinceMs: number): void {
     const nowMs = this.#deps.clock.monotonicMs();
-    if (nowMs > sinceMs && (this.#beatMs <= sinceMs || nowMs - this.#beatMs > HURRIED_MS))
-      this.#beatAll(nowMs);
+    if (nowMs > sinceMs && (this.#heartbeatMs <= sinceMs || nowMs - this.#heartbeatMs > HURRIED_MS))
+      this.#sendHeartbeats(nowMs);
   }
 
-  #beatAll(nowMs: number): void {
+  #sendHeartbeats(nowMs: number): void {
     const { coordinators, logger } = this.#deps;
-    this.#beatMs = nowMs;
+    this.#heartbeatMs = nowMs;
     const byShard = new Map<number, Map<number, Slot>>();
     for (const [serial, slot] of this.#slots) {
       slot.shard ??= coordinators.partitionOf(slot.clientId);
@@ -309,7 +309,7 @@ export class Connections {
         );
     }
     for (const slots of byShard.values()) {
-      this.#beat(slots, nowMs).catch((error: unknown) =>
+      this.#sendHeartbeat(slots, nowMs).catch((error: unknown) =>
         logger.debug('a heartbeat for MQTT sessions failed', { reason: messageOf(error) }),
       );
     }
@@ -319,7 +319,7 @@ export class Connections {
    * Sends one heartbeat for these connections, which must have the same coordinator. Fails the
    * sessions that it reports as lost, and marks the others as confirmed.
    */
-  async #beat(slots: ReadonlyMap<number, Slot>, nowMs: number): Promise<void> {
+  async #sendHeartbeat(slots: ReadonlyMap<number, Slot>, nowMs: number): Promise<void> {
     const [{ clientId } = { clientId: '' }] = slots.values();
     // List the MQTT sessions before the heartbeat is sent. The coordinator's answer is valid only
     // for those, not for a client that finishes connecting in the meantime.
@@ -327,13 +327,13 @@ export class Connections {
     const request = { host: this.#host, serials: [...slots.keys()], lastSerial: this.#lastSerial };
     const lost = new Set(await this.#deps.coordinators.call(clientId, 'heartbeat', request));
     for (const session of sessions) {
-      if (lost.has(session.id.connection.serial)) session.fail(sessionLost());
+      if (lost.has(session.id.connection.serial)) session.fail(sessionLostError());
       else session.confirmedMs = Math.max(session.confirmedMs, nowMs);
     }
   }
 
   /** Waits for `work` to succeed or fail, but no longer than `ms`. */
-  #atMost(ms: number, work: Promise<unknown>): Promise<void> {
+  #waitAtMost(ms: number, work: Promise<unknown>): Promise<void> {
     return new Promise((resume) => {
       const timer = this.#deps.timers.after(ms, resume);
       void Promise.allSettled([work]).then(() => resume(timer.cancel()));

@@ -3,7 +3,7 @@ import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { MQTT_LEVEL } from '@relevo/controller/cluster/features';
 import { isFrozen } from '@relevo/controller/topics/topic-state';
 import { RetainedShard } from '@relevo/coordination/mqtt/retained-shard';
-import type { Followed, RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
+import type { ScannedTopics, RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
 import type {
   Lane,
   SessionCalls,
@@ -11,43 +11,47 @@ import type {
   Will,
 } from '@relevo/coordination/mqtt/session-calls';
 import { SessionShard } from '@relevo/coordination/mqtt/session-shard';
-import type { Component } from '@relevo/node/component';
-import { mqttRules } from '@relevo/node/config/mqtt-config';
+import type { NodeComponent } from '@relevo/node/component';
+import { parseMqttTopicRules } from '@relevo/node/config/mqtt-config';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { Coordinators } from '@relevo/node/coordinators/coordinators';
 import type { CoordinatorsDeps } from '@relevo/node/coordinators/coordinators';
 import { changedTopics } from '@relevo/node/coordinators/image-catalog';
-import { MQTT_SHARE, RETAINED_SHARDS, SESSION_SHARDS } from '@relevo/node/peers/calls/mqtt';
-import { BrokerStatus } from './broker-status.ts';
-import type { Traffic } from './broker-status.ts';
-import { MqttClients } from './clients.ts';
-import { Connections } from './connections.ts';
-import type { ConnectionsDeps } from './connections.ts';
-import { FilterTree } from './filter-tree.ts';
-import { JointWrites } from './joint-writes.ts';
-import type { JointWritesDeps } from './joint-writes.ts';
-import { MappedLogs } from './mapped-logs.ts';
-import type { MappedLogsDeps } from './mapped-logs.ts';
-import { Mapping } from './mapping.ts';
+import {
+  MQTT_SHARED_SUBSCRIPTION_STREAM,
+  MQTT_RETAINED_SHARD_CALL,
+  MQTT_SESSION_SHARD_CALL,
+} from '@relevo/node/peers/calls/mqtt';
+import { SysTopics } from './broker-status.ts';
+import type { MqttTraffic } from './broker-status.ts';
+import { MqttClientAdmin } from './clients.ts';
+import { MqttConnectionRegistry } from './connections.ts';
+import type { MqttConnectionRegistryDeps } from './connections.ts';
+import { TopicFilterTrie } from './filter-tree.ts';
+import { PublishBatcher } from './joint-writes.ts';
+import type { PublishBatcherDeps } from './joint-writes.ts';
+import { MqttTopicLogs } from './mapped-logs.ts';
+import type { MqttTopicLogsDeps } from './mapped-logs.ts';
+import { MqttTopicMapping } from './mapping.ts';
 import { QueueMemory } from './message-queue.ts';
 import { OutboxWriter } from './outbox-writer.ts';
 import type { OutboxWriterDeps } from './outbox-writer.ts';
 import { RetainedMessages } from './retained-messages.ts';
 import { MqttRights } from './rights.ts';
-import { sessionHold } from './session-store.ts';
-import { Shares } from './shares.ts';
-import { Stalls } from './stalls.ts';
+import { sessionFrozenError } from './session-store.ts';
+import { SharedSubscriptions } from './shares.ts';
+import { ProcessStallDetector } from './stalls.ts';
 import { userCatalog } from './users.ts';
 
 export interface MqttServices {
-  readonly mqtt: Pick<Connections, 'connect'>;
-  readonly mqttClients: Pick<MqttClients, 'list' | 'describe' | 'delete'>;
+  readonly mqtt: Pick<MqttConnectionRegistry, 'connect'>;
+  readonly mqttClients: Pick<MqttClientAdmin, 'list' | 'describe' | 'delete'>;
 }
 
 type Deps = CoordinatorsDeps &
-  Omit<MappedLogsDeps, 'retained' | 'mapping'> &
-  Pick<ConnectionsDeps, 'nodeId' | 'access' | 'freshness' | 'isIsolated'> &
-  Pick<JointWritesDeps, 'leaders'> &
+  Omit<MqttTopicLogsDeps, 'retained' | 'mapping'> &
+  Pick<MqttConnectionRegistryDeps, 'nodeId' | 'access' | 'freshness' | 'isIsolated'> &
+  Pick<PublishBatcherDeps, 'leaders'> &
   Pick<OutboxWriterDeps, 'producerIds'>;
 
 /**
@@ -59,7 +63,7 @@ const SEGMENT_BYTES = 32 * 1024 * 1024;
 export function createMqtt(
   config: NodeConfig,
   node: Deps,
-): MqttServices & { readonly traffic: Traffic; readonly component: Component } {
+): MqttServices & { readonly traffic: MqttTraffic; readonly component: NodeComponent } {
   const replicationSetting = 'offsets.topic.replication.factor';
   const internal = {
     brokerId: node.nodeId,
@@ -70,22 +74,22 @@ export function createMqtt(
   };
   const coordinators = new Coordinators<SessionCalls, Lane>(node, {
     ...internal,
-    call: SESSION_SHARDS,
+    call: MQTT_SESSION_SHARD_CALL,
     partitions: 6,
     names: { feature: 'MQTT sessions', key: 'MQTT client', replicationSetting },
     newShard: () =>
       new SessionShard(
         (will, client) => placeWill(deps, will, client),
         userCatalog(node.image),
-        (topic) => sessionHold(node.image(), topic),
+        (topic) => sessionFrozenError(node.image(), topic),
         mapping.topics,
         node.stateBudgets,
       ),
     notify: (lane, shard): void => outbox.wake(lane, shard),
   });
-  const retained = new Coordinators<RetainedCalls, Followed>(node, {
+  const retained = new Coordinators<RetainedCalls, ScannedTopics>(node, {
     ...internal,
-    call: RETAINED_SHARDS,
+    call: MQTT_RETAINED_SHARD_CALL,
     partitions: 1,
     names: { feature: 'retained MQTT messages', key: 'retained message', replicationSetting },
     newShard: (): RetainedShard => {
@@ -96,47 +100,47 @@ export function createMqtt(
     adopted: (): void => retainedMessages.stop(),
     lost: (): void => retainedMessages.stop(),
   });
-  const mapping = new Mapping(mqttRules(config));
-  const logs = new MappedLogs({ ...node, retained, mapping });
+  const mapping = new MqttTopicMapping(parseMqttTopicRules(config));
+  const logs = new MqttTopicLogs({ ...node, retained, mapping });
   const retainedMessages = new RetainedMessages({ ...node, retained, logs, mapping });
-  const status: BrokerStatus = new BrokerStatus({
+  const status: SysTopics = new SysTopics({
     ...node,
     coordinators,
     retained,
     mapping,
     devices: () => connections.devices,
   });
-  const deps: Deps & ConnectionsDeps = {
+  const deps: Deps & MqttConnectionRegistryDeps = {
     ...node,
     coordinators,
     mapping,
     logs,
     retainedMessages,
     status,
-    writes: new JointWrites(node),
-    stalls: new Stalls(node),
+    writes: new PublishBatcher(node),
+    stalls: new ProcessStallDetector(node),
     rights: new MqttRights(node),
-    subscriptions: new FilterTree(),
+    subscriptions: new TopicFilterTrie(),
     feeds: new Map(),
     queueMemory: new QueueMemory(),
     missedRecords: node.metrics.counter(
       'relevo_mqtt_missed_records_total',
       'Records that were deleted before an MQTT session had read them.',
     ),
-    joinShare: node.brokerCalls.defineStream(MQTT_SHARE, (head, stream) =>
+    joinShare: node.brokerCalls.defineStream(MQTT_SHARED_SUBSCRIPTION_STREAM, (head, stream) =>
       shares.serve(head, stream),
     ),
   };
   const outbox = new OutboxWriter(deps);
-  const connections = new Connections(deps);
+  const connections = new MqttConnectionRegistry(deps);
   const expirySeconds = Math.floor(config['mqtt.session.expiry.max.ms'] / 1000);
-  const shares: Shares = new Shares({
+  const shares: SharedSubscriptions = new SharedSubscriptions({
     ...deps,
     connections,
     expirySeconds,
     memberInFlightMax: config['mqtt.inflight.max'],
   });
-  const component: Component = {
+  const component: NodeComponent = {
     name: 'MQTT services',
     start: () => {
       if (config['listener.mqtt'].length > 0) deps.stalls.watch();
@@ -160,13 +164,13 @@ export function createMqtt(
   return {
     mqtt: connections,
     traffic: status.traffic,
-    mqttClients: new MqttClients({ ...deps, connections }),
+    mqttClients: new MqttClientAdmin({ ...deps, connections }),
     component,
   };
 }
 
 function placeWill(
-  { rights, image, mapping }: ConnectionsDeps,
+  { rights, image, mapping }: MqttConnectionRegistryDeps,
   will: Will,
   { address }: StoredClient,
 ): number | undefined {

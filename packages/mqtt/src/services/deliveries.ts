@@ -11,16 +11,16 @@
  */
 import type { Clock } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { Progress, StoredFlight } from '@relevo/coordination/mqtt/session-calls';
-import type { LoggedMessage, Qos } from '@relevo/node/peers/calls/mqtt';
-import { CLUSTER } from '@relevo/services/core/access';
+import type { Progress, StoredInFlight } from '@relevo/coordination/mqtt/session-calls';
+import type { StoredMqttMessage, Qos } from '@relevo/node/peers/calls/mqtt';
+import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import type { Delivery, Device } from './device.ts';
-import type { Inbox, InboxDeps } from './inbox.ts';
-import { partitionAt } from './mapped-logs.ts';
-import type { Queued } from './message-queue.ts';
-import { expiresMsOf, messageIn } from './messages.ts';
-import { sharedEnd } from './restored-topics.ts';
+import type { Delivery, DeviceConnection } from './device.ts';
+import type { SessionInbox, SessionInboxDeps } from './inbox.ts';
+import { partitionByKey } from './mapped-logs.ts';
+import type { QueuedMessage } from './message-queue.ts';
+import { expiresMsOf, recordToMessage } from './messages.ts';
+import { commonPrefixEnd } from './restored-topics.ts';
 import type { MqttRights } from './rights.ts';
 
 const PACKET_ID_MAX = 65_535;
@@ -28,22 +28,22 @@ const PACKET_ID_MAX = 65_535;
 const TAKEN_BYTES = 128 * 1024;
 const NO_IDENTIFIERS: readonly number[] = [];
 
-export interface Receiver extends Omit<Device, 'deliver'> {
-  deliver(delivery: Delivery & { readonly message: LoggedMessage }): boolean;
+export interface MessageReceiver extends Omit<DeviceConnection, 'deliver'> {
+  deliver(delivery: Delivery & { readonly message: StoredMqttMessage }): boolean;
 }
 
-export interface DeliveriesDeps extends InboxDeps {
+export interface MqttDeliveriesDeps extends SessionInboxDeps {
   readonly clock: Clock;
   readonly image: () => ClusterImage;
   readonly rights: MqttRights;
 }
 
-export interface DeliveriesOwner {
+export interface MqttDeliveriesOwner {
   readonly caller: Caller;
   readonly receiveMaximum: number;
-  readonly inbox: Inbox;
+  readonly inbox: SessionInbox;
   /** The client connection to which messages are sent. Undefined before CONNACK, and after the connection ends. */
-  readonly receiver: Receiver | undefined;
+  readonly receiver: MessageReceiver | undefined;
   /**
    * Stores the session's progress, and then calls `then`. Callbacks run in the order of the calls.
    */
@@ -51,26 +51,30 @@ export interface DeliveriesOwner {
   wake(): void;
 }
 
-interface Flight extends StoredFlight {
+interface Flight extends StoredInFlight {
   isReleased: boolean;
   /** The message to send. Undefined once it is sent, and after a reconnect until it is read from storage again. */
-  message: LoggedMessage | undefined;
+  message: StoredMqttMessage | undefined;
   isSent: boolean;
-  readonly from: Queued['from'] | 'earlierConnection';
+  readonly from: QueuedMessage['from'] | 'earlierConnection';
 }
 
-export class Deliveries {
-  readonly #owner: DeliveriesOwner;
-  readonly #deps: DeliveriesDeps;
+export class MqttDeliveries {
+  readonly #owner: MqttDeliveriesOwner;
+  readonly #deps: MqttDeliveriesDeps;
   /** The unfinished deliveries with QoS 1 or 2, by packet id, oldest first. */
-  readonly #flights = new Map<number, Flight>();
+  readonly #inFlight = new Map<number, Flight>();
   readonly #unsent: Flight[] = [];
   #sentCount = 0;
   #lastPacketId: number;
   #isStoring = false;
   #reading: AbortController | undefined;
 
-  constructor(owner: DeliveriesOwner, progress: Progress | undefined, deps: DeliveriesDeps) {
+  constructor(
+    owner: MqttDeliveriesOwner,
+    progress: Progress | undefined,
+    deps: MqttDeliveriesDeps,
+  ) {
     this.#owner = owner;
     this.#deps = deps;
     this.#lastPacketId = progress?.lastPacketId ?? 0;
@@ -83,7 +87,7 @@ export class Deliveries {
    * out, because it tracks its messages itself.
    */
   get progress(): Pick<Progress, 'flights' | 'lastPacketId'> {
-    const own = [...this.#flights.values()].filter(({ from }) => typeof from === 'string');
+    const own = [...this.#inFlight.values()].filter(({ from }) => typeof from === 'string');
     const flights = own.map(
       ({ message: _message, isSent: _isSent, from: _from, ...stored }) => stored,
     );
@@ -107,7 +111,7 @@ export class Deliveries {
   }
 
   acknowledge(kind: 'puback' | 'pubrec' | 'pubcomp', packetId: number, isRefusal: boolean): void {
-    const flight = this.#flights.get(packetId);
+    const flight = this.#inFlight.get(packetId);
     if (flight?.isSent === false) return;
     if (kind === 'pubrec' && !isRefusal) {
       if (flight?.qos === 2) this.#release(flight);
@@ -131,16 +135,16 @@ export class Deliveries {
   #take(): boolean {
     const { inbox, receiveMaximum } = this.#owner;
     let bytes = 0;
-    while (bytes < TAKEN_BYTES && this.#flights.size < receiveMaximum) {
+    while (bytes < TAKEN_BYTES && this.#inFlight.size < receiveMaximum) {
       const item = inbox.take();
       if (item === undefined) break;
-      this.#add(this.#flightOf(item));
+      this.#add(this.#newInFlight(item));
       bytes += item.message.size;
     }
     // Persist the packet ids before sending, so that messages are resent with the same ids after a
     // reconnect. Messages of shared subscriptions need none of that: they are resent with new ids.
     const mustStore =
-      this.#owner.caller !== CLUSTER &&
+      this.#owner.caller !== INTERNAL_CALLER &&
       this.#unsent.some(({ qos, from }) => qos > 0 && typeof from === 'string');
     if (mustStore) {
       this.#isStoring = true;
@@ -156,7 +160,7 @@ export class Deliveries {
    * Makes the delivery for a queued message. Overlapping subscriptions get one delivery, with the
    * highest QoS.
    */
-  #flightOf({ message, subscriptions, from }: Queued): Flight {
+  #newInFlight({ message, subscriptions, from }: QueuedMessage): Flight {
     let granted: Qos = 0;
     let retain = from === 'retained';
     let identifiers = NO_IDENTIFIERS;
@@ -186,16 +190,16 @@ export class Deliveries {
 
   #newPacketId(): number {
     do this.#lastPacketId = (this.#lastPacketId % PACKET_ID_MAX) + 1;
-    while (this.#flights.has(this.#lastPacketId));
+    while (this.#inFlight.has(this.#lastPacketId));
     return this.#lastPacketId;
   }
 
   #add(flight: Flight): void {
-    if (flight.qos > 0) this.#flights.set(flight.packetId, flight);
+    if (flight.qos > 0) this.#inFlight.set(flight.packetId, flight);
     this.#unsent.push(flight);
   }
 
-  #sendNext(flight: Flight, receiver: Receiver | undefined): void {
+  #sendNext(flight: Flight, receiver: MessageReceiver | undefined): void {
     const { message, qos, from } = flight;
     this.#unsent.shift();
     this.#sentCount++;
@@ -216,8 +220,8 @@ export class Deliveries {
    */
   #deliveryOf(
     flight: Flight,
-    message: LoggedMessage,
-  ): Parameters<Receiver['deliver']>[0] | undefined {
+    message: StoredMqttMessage,
+  ): Parameters<MessageReceiver['deliver']>[0] | undefined {
     const { rights, clock } = this.#deps;
     if (!rights.mayReceive(this.#owner.caller, message.name, message.topic)) return undefined;
     const { packetId, qos, retain, identifiers } = flight;
@@ -240,7 +244,7 @@ export class Deliveries {
   }
 
   #finish({ packetId, from }: Flight): void {
-    this.#flights.delete(packetId);
+    this.#inFlight.delete(packetId);
     this.#sentCount--;
     if (typeof from === 'object') from.done();
   }
@@ -269,11 +273,11 @@ export class Deliveries {
 
   async #readLog(first: Flight, signal: AbortSignal): Promise<void> {
     const { logs, mapping, image } = this.#deps;
-    const own = partitionAt(image(), first.partition);
+    const own = partitionByKey(image(), first.partition);
     // If the message's topic was deleted and restored from a backup, look for it in the restored
     // topic.
     const isIn = (key: string, { partition, offset }: Flight): boolean =>
-      partition === key || (!own && offset < (sharedEnd(image(), partition, key) ?? 0));
+      partition === key || (!own && offset < (commonPrefixEnd(image(), partition, key) ?? 0));
     const partition =
       own ??
       this.#owner.inbox.topics
@@ -289,7 +293,7 @@ export class Deliveries {
         isIn(key, flight) && !flight.isReleased ? records.get(flight.offset) : undefined;
       const name = record && mapping.nameOf(topic, record);
       if (record && name)
-        flight.message = messageIn(record, name, { ...record, topic, partition: key });
+        flight.message = recordToMessage(record, name, { ...record, topic, partition: key });
     }
   }
 }

@@ -1,6 +1,6 @@
 /** The interface between the MQTT protocol handler, which validates all packets, and the session services. */
 import type { ApiError } from '@relevo/base/errors';
-import type { Message, Qos } from '@relevo/node/peers/calls/mqtt';
+import type { MqttMessage, Qos } from '@relevo/node/peers/calls/mqtt';
 
 /** The session parameters from an MQTT CONNECT. The client id is passed separately. */
 export interface ConnectRequest {
@@ -9,14 +9,14 @@ export interface ConnectRequest {
   /** How long the session outlives the connection. It is already capped at the broker's limit. */
   readonly expirySeconds: number;
   readonly receiveMaximum: number;
-  readonly will?: { readonly message: Message; readonly delaySeconds: number } | undefined;
+  readonly will?: { readonly message: MqttMessage; readonly delaySeconds: number } | undefined;
 }
 
 /**
  * Describes the arrival of a CONNECT. It is used to detect a stale one, whose device may have given
  * up and connected again.
  */
-export interface Arrival {
+export interface ConnectArrival {
   /** When the CONNECT was read from the socket, by the monotonic clock. */
   readonly readMs: number;
   readonly isAbandoned: () => boolean;
@@ -34,8 +34,8 @@ export interface SubscribeRequest {
 }
 
 /** A PUBLISH to one client. Its QoS, retain flag and expiry override those of the shared `message`. */
-export interface Delivery extends Pick<Message, 'qos' | 'retain' | 'expirySeconds'> {
-  readonly message: Message;
+export interface Delivery extends Pick<MqttMessage, 'qos' | 'retain' | 'expirySeconds'> {
+  readonly message: MqttMessage;
   /** The MQTT packet identifier, or 0 with QoS 0. */
   readonly packetId: number;
   readonly isDuplicate: boolean;
@@ -46,7 +46,7 @@ export interface Delivery extends Pick<Message, 'qos' | 'retain' | 'expirySecond
  * A device's connection, as the MQTT protocol handler offers it to the session. It is called only
  * between `DeviceSession.start` and `DeviceSession.close`.
  */
-export interface Device {
+export interface DeviceConnection {
   /**
    * Whether the connection has room for more. If not, deliver nothing until
    * `DeviceSession.drained`.
@@ -62,7 +62,7 @@ export interface Device {
   end(cause: 'takenOver' | 'unavailable', reason: string): void;
 }
 
-export interface Farewell {
+export interface DisconnectOptions {
   /** Why the connection has ended, as shown to operators, such as "keep-alive expired". */
   readonly reason: string;
   readonly sendsWill: boolean;
@@ -79,12 +79,12 @@ export interface Farewell {
 export interface DeviceSession {
   readonly isResumed: boolean;
   /** Starts the deliveries to the device. Call it when CONNACK is sent. */
-  start(device: Device): void;
+  start(device: DeviceConnection): void;
   /**
    * Writes a PUBLISH, and calls `done` when the record is on all in-sync replicas or refused. The
    * session keeps the message's bytes, so the caller must not reuse them.
    */
-  publish(message: Message, packetId: number, done: (refusal?: ApiError) => void): void;
+  publish(message: MqttMessage, packetId: number, done: (refusal?: ApiError) => void): void;
   /** Handles a PUBREL from the device, which frees the packet id of a QoS 2 message. */
   release(packetId: number, done: () => void): void;
   subscribe(
@@ -99,5 +99,5 @@ export interface DeviceSession {
    * Detaches the session from its connection; call it even if `start` was not called. Earlier
    * requests are still carried out and answered. Further calls do nothing.
    */
-  close(farewell: Farewell): void;
+  close(farewell: DisconnectOptions): void;
 }

@@ -7,12 +7,12 @@
  */
 import type { Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
-import type { LoggedMessage } from '@relevo/node/peers/calls/mqtt';
+import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import { FilterTree } from './filter-tree.ts';
-import type { Chunk, MappedLogs, Partition } from './mapped-logs.ts';
-import type { Mapping } from './mapping.ts';
-import { messageIn } from './messages.ts';
+import { TopicFilterTrie } from './filter-tree.ts';
+import type { LogChunk, MqttTopicLogs, Partition } from './mapped-logs.ts';
+import type { MqttTopicMapping } from './mapping.ts';
+import { recordToMessage } from './messages.ts';
 import type { Subscriber, Subscription } from './subscription.ts';
 
 /**
@@ -21,12 +21,12 @@ import type { Subscriber, Subscription } from './subscription.ts';
  */
 const MATCHES_PER_TURN = 20_000;
 
-export interface FeedDeps {
+export interface PartitionFeedDeps {
   readonly timers: Timers;
-  readonly logs: MappedLogs;
-  readonly mapping: Mapping;
+  readonly logs: MqttTopicLogs;
+  readonly mapping: MqttTopicMapping;
   /** The subscriptions of all sessions on this broker. */
-  readonly subscriptions: FilterTree<Subscription>;
+  readonly subscriptions: TopicFilterTrie<Subscription>;
 }
 
 interface Cursor {
@@ -36,9 +36,9 @@ interface Cursor {
   reader: 'live' | 'waiting' | 'catchingUp';
 }
 
-export class Feed {
+export class PartitionFeed {
   readonly partition: Partition;
-  readonly #deps: FeedDeps;
+  readonly #deps: PartitionFeedDeps;
   readonly #cursors = new Map<Subscriber, Cursor>();
   /** The positions of the subscribers that have fallen behind the log's end, longest waiting first. */
   readonly #behind = new Set<Cursor>();
@@ -47,7 +47,7 @@ export class Feed {
   #isCatchingUp = false;
 
   /** Starts reading the partition's new records, from its end offset `end`. */
-  constructor(partition: Partition, end: number, deps: FeedDeps) {
+  constructor(partition: Partition, end: number, deps: PartitionFeedDeps) {
     this.partition = partition;
     this.#next = end;
     this.#deps = deps;
@@ -106,7 +106,7 @@ export class Feed {
     const { logs, timers } = this.#deps;
     this.#isCatchingUp = true;
     for (let turn = 0; ; turn++) {
-      const wanted = this.#wanting().map(({ next }) => next);
+      const wanted = this.#readyLaggingCursors().map(({ next }) => next);
       if (wanted[0] === undefined) break;
       // Choose where to read for lagging subscribers. Every second read starts at the lowest offset
       // that any needs, so that the slowest catch up with the others and can share their reads. The
@@ -128,9 +128,11 @@ export class Feed {
    * need them next. It may stop early to yield to the event loop, and returns the remaining
    * records.
    */
-  #serveBehind(chunk: Chunk, from: number): readonly ConsumedRecord[] {
-    const served = this.#wanting().filter(({ next }) => next >= from && next < chunk.next);
-    const tree = new FilterTree<Subscription>();
+  #serveBehind(chunk: LogChunk, from: number): readonly ConsumedRecord[] {
+    const served = this.#readyLaggingCursors().filter(
+      ({ next }) => next >= from && next < chunk.next,
+    );
+    const tree = new TopicFilterTrie<Subscription>();
     for (const cursor of served) {
       cursor.reader = 'catchingUp';
       for (const subscription of cursor.subscriber.subscriptions.values()) tree.add(subscription);
@@ -151,7 +153,7 @@ export class Feed {
    */
   #offer(
     records: readonly ConsumedRecord[],
-    tree: FilterTree<Subscription>,
+    tree: TopicFilterTrie<Subscription>,
     reader: Cursor['reader'],
   ): readonly ConsumedRecord[] {
     const { topic, key: partition } = this.partition;
@@ -161,12 +163,12 @@ export class Feed {
       const { offset, timestampMs } = record;
       const name = this.#deps.mapping.nameOf(topic, record);
       if (name === undefined) continue;
-      let message: LoggedMessage | undefined;
+      let message: StoredMqttMessage | undefined;
       tree.match(name, (subscription) => {
         matches++;
         const cursor = this.#cursors.get(subscription.subscriber);
         if (cursor?.reader !== reader || offset < cursor.next) return;
-        message ??= messageIn(record, name, { topic, partition, offset, timestampMs });
+        message ??= recordToMessage(record, name, { topic, partition, offset, timestampMs });
         if (cursor.subscriber.offer(message, subscription)) return;
         cursor.next = offset;
         cursor.reader = 'waiting';
@@ -176,7 +178,7 @@ export class Feed {
     return [];
   }
 
-  #wanting(): Cursor[] {
+  #readyLaggingCursors(): Cursor[] {
     return [...this.#behind].filter(({ subscriber, next }) =>
       subscriber.wants(this.partition.key, next),
     );
@@ -189,7 +191,7 @@ export class Feed {
     if (cursor.reader === 'waiting') this.#behind.add(cursor);
   }
 
-  #reportGap(cursors: readonly Cursor[], { next }: Chunk): void {
+  #reportGap(cursors: readonly Cursor[], { next }: LogChunk): void {
     for (const { subscriber } of cursors) {
       const count = next - this.positionOf(subscriber);
       if (count > 0) subscriber.missed(this.partition, count);

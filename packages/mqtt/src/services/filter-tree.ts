@@ -2,14 +2,14 @@
  * A trie of MQTT topic filters. It finds the values whose filters match a topic name, in a time
  * that does not grow with the number of other filters.
  */
-export class FilterTree<Value extends { readonly filter: string }> {
+export class TopicFilterTrie<Value extends { readonly filter: string }> {
   #values: Set<Value> | undefined;
-  #children: Map<string, FilterTree<Value>> | undefined;
+  #children: Map<string, TopicFilterTrie<Value>> | undefined;
 
   add(value: Value, levels: string[] = value.filter.split('/')): void {
     const level = levels.shift();
     if (level === undefined) return void (this.#values ??= new Set()).add(value);
-    const child = this.#children?.get(level) ?? new FilterTree<Value>();
+    const child = this.#children?.get(level) ?? new TopicFilterTrie<Value>();
     (this.#children ??= new Map()).set(level, child);
     child.add(value, levels);
   }

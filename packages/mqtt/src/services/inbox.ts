@@ -17,21 +17,21 @@ import type {
   SessionState,
   StoredSubscription,
 } from '@relevo/coordination/mqtt/session-calls';
-import { covers } from '@relevo/domain/mqtt-names';
-import type { LoggedMessage } from '@relevo/node/peers/calls/mqtt';
-import { asksForStatus } from './broker-status.ts';
-import type { BrokerStatus } from './broker-status.ts';
+import { filterCovers } from '@relevo/domain/mqtt-names';
+import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
+import { isSysFilter } from './broker-status.ts';
+import type { SysTopics } from './broker-status.ts';
 import type { SubscribeRequest } from './device.ts';
-import { Feed } from './feed.ts';
-import type { FeedDeps } from './feed.ts';
+import { PartitionFeed } from './feed.ts';
+import type { PartitionFeedDeps } from './feed.ts';
 import type { Partition } from './mapped-logs.ts';
 import { MessageQueue } from './message-queue.ts';
-import type { QueueMemory, Queued } from './message-queue.ts';
-import { mayReturn, offsetIn, topicAt } from './restored-topics.ts';
-import { RetainedBacklog } from './retained-backlog.ts';
-import type { Query } from './retained-backlog.ts';
+import type { QueueMemory, QueuedMessage } from './message-queue.ts';
+import { mayBeRestored, offsetIn, topicByPartitionKey } from './restored-topics.ts';
+import { PendingRetainedLookups } from './retained-backlog.ts';
+import type { PendingRetainedQuery } from './retained-backlog.ts';
 import type { RetainedMessages } from './retained-messages.ts';
-import { hasEpochs } from './session-store.ts';
+import { supportsSessionEpochs } from './session-store.ts';
 import type { Subscriber, Subscription } from './subscription.ts';
 
 /**
@@ -41,18 +41,18 @@ import type { Subscriber, Subscription } from './subscription.ts';
 const WANTS_BELOW_LOAD = 0.25;
 const POLL_MAX_MS = 200;
 
-export interface InboxDeps extends FeedDeps {
+export interface SessionInboxDeps extends PartitionFeedDeps {
   readonly logger: Logger;
   readonly image: () => ClusterImage;
-  readonly status: BrokerStatus;
+  readonly status: SysTopics;
   readonly retainedMessages: RetainedMessages;
   /** The partition readers that all sessions of this broker share, by partition key. */
-  readonly feeds: Map<string, Feed>;
+  readonly feeds: Map<string, PartitionFeed>;
   readonly queueMemory: QueueMemory;
   readonly missedRecords: Counter;
 }
 
-export interface InboxOwner {
+export interface SessionInboxOwner {
   readonly clientId: string;
   readonly isDetached: boolean;
   /** Tells the MQTT session that it has messages to send, or new offsets to save. */
@@ -60,17 +60,17 @@ export interface InboxOwner {
   fail(error: unknown): void;
 }
 
-export class Inbox implements Subscriber {
+export class SessionInbox implements Subscriber {
   readonly subscriptions: Map<string, Subscription> = new Map();
-  readonly #owner: InboxOwner;
-  readonly #deps: InboxDeps;
-  readonly #feeds = new Map<string, Feed>();
+  readonly #owner: SessionInboxOwner;
+  readonly #deps: SessionInboxDeps;
+  readonly #feeds = new Map<string, PartitionFeed>();
   /** The session's read offsets in soft-deleted topics. It resumes there if the deletion is undone. */
   #hidden: Offsets = {};
   /** The partitions of restored topics for which the session's start offset is still being looked up. */
   readonly #awaited = new Map<string, Partition>();
   readonly #queue: MessageQueue;
-  readonly #retained = new RetainedBacklog();
+  readonly #retained = new PendingRetainedLookups();
   #isSendingRetained = false;
   /**
    * The partitions' end offsets at the time when the session was resumed. Earlier records came
@@ -80,7 +80,7 @@ export class Inbox implements Subscriber {
   #missedRecords = 0;
   #topics: readonly string[] = [];
 
-  constructor(owner: InboxOwner, deps: InboxDeps) {
+  constructor(owner: SessionInboxOwner, deps: SessionInboxDeps) {
     this.#owner = owner;
     this.#deps = deps;
     this.#queue = new MessageQueue(deps.queueMemory);
@@ -101,7 +101,7 @@ export class Inbox implements Subscriber {
     return {
       positions,
       topics: this.#topics,
-      retained: this.#retained.stored(hasEpochs(this.#deps)),
+      retained: this.#retained.stored(supportsSessionEpochs(this.#deps)),
       missedRecords: this.#missedRecords,
     };
   }
@@ -148,7 +148,7 @@ export class Inbox implements Subscriber {
   subscribe(
     requests: readonly SubscribeRequest[],
     ends: Offsets,
-    status: readonly LoggedMessage[],
+    status: readonly StoredMqttMessage[],
   ): void {
     const from: Record<string, number> = {};
     for (const [key, end] of Object.entries(ends))
@@ -160,7 +160,7 @@ export class Inbox implements Subscriber {
       else known.options = { ...options, from: known.options.from };
       if (retainHandling === 2 || (retainHandling === 1 && known !== undefined)) continue;
       this.#retained.add({ filter, before: from, after: '' });
-      if (asksForStatus(options))
+      if (isSysFilter(options))
         this.#pushStatus(status, [{ options: { ...options, from } }], 'retained');
     }
     this.follow(from, ({ key }) => from[key]);
@@ -193,7 +193,8 @@ export class Inbox implements Subscriber {
       const { key } = partition;
       if (unwanted.delete(key) || unawaited.delete(key)) continue;
       const start = offsetIn(image, this.#hidden, key) ?? startOf?.(partition);
-      if (start === undefined && lastRestoreOf(topicAt(image, key))) this.#joinRestored(partition);
+      if (start === undefined && lastRestoreOf(topicByPartitionKey(image, key)))
+        this.#joinRestored(partition);
       else this.#join(partition, start ?? 0, ends[key]);
     }
     for (const key of unawaited) this.#awaited.delete(key);
@@ -214,7 +215,7 @@ export class Inbox implements Subscriber {
     this.#queue.clear();
   }
 
-  offer(message: LoggedMessage, subscription: Subscription): boolean {
+  offer(message: StoredMqttMessage, subscription: Subscription): boolean {
     const { partition, offset } = message;
     const { from, noLocal, qos } = subscription.options;
     if (offset < (from[partition] ?? 0) || (noLocal && message.clientId === this.#owner.clientId))
@@ -229,13 +230,13 @@ export class Inbox implements Subscriber {
     return true;
   }
 
-  statusMeasured(messages: readonly LoggedMessage[]): void {
-    const asking = [...this.subscriptions.values()].filter(asksForStatus);
+  statusMeasured(messages: readonly StoredMqttMessage[]): void {
+    const asking = [...this.subscriptions.values()].filter(isSysFilter);
     if (asking.length === 0) this.#deps.status.unwatch(this);
     this.#pushStatus(messages, asking, 'log');
   }
 
-  push(item: Queued): void {
+  push(item: QueuedMessage): void {
     this.#queue.push(item);
     this.#owner.wake();
   }
@@ -244,7 +245,7 @@ export class Inbox implements Subscriber {
    * Removes the next message from the queue, so that the session's position moves past it. Call
    * `refill` afterwards, to resume reading.
    */
-  take(): Queued | undefined {
+  take(): QueuedMessage | undefined {
     const item = this.#queue.shift();
     if (item?.query !== undefined) item.query.after = item.message.name;
     return item;
@@ -283,12 +284,14 @@ export class Inbox implements Subscriber {
   #join(partition: Partition, start: number, end = start): void {
     const { feeds, image } = this.#deps;
     const { key } = partition;
-    for (const one of lastRestoreOf(topicAt(image(), key)) ? this.subscriptions.values() : []) {
+    for (const one of lastRestoreOf(topicByPartitionKey(image(), key))
+      ? this.subscriptions.values()
+      : []) {
       const { from } = one.options;
       const offset = key in from ? undefined : offsetIn(image(), from, key);
       if (offset !== undefined) one.options = { ...one.options, from: { ...from, [key]: offset } };
     }
-    const feed = feeds.get(key) ?? new Feed(partition, end, this.#deps);
+    const feed = feeds.get(key) ?? new PartitionFeed(partition, end, this.#deps);
     feeds.set(key, feed);
     this.#feeds.set(key, feed);
     feed.join(this, start);
@@ -313,8 +316,8 @@ export class Inbox implements Subscriber {
   #keepHidden(positions: readonly [key: string, offset: number][]): void {
     const [image, names] = [this.#deps.image(), new Set(this.#topics)];
     const kept = positions.filter(([key]) => {
-      const topic = topicAt(image, key);
-      return topic !== undefined && (topic.deletion !== undefined || mayReturn(topic, names));
+      const topic = topicByPartitionKey(image, key);
+      return topic !== undefined && (topic.deletion !== undefined || mayBeRestored(topic, names));
     });
     this.#hidden = Object.fromEntries(kept);
   }
@@ -329,17 +332,19 @@ export class Inbox implements Subscriber {
     };
     this.subscriptions.set(filter, subscription);
     this.#deps.subscriptions.add(subscription);
-    if (asksForStatus(options)) this.#deps.status.watch(this);
+    if (isSysFilter(options)) this.#deps.status.watch(this);
   }
 
   /** Queues the broker statistics (`$SYS` topics) that match the subscriptions. Drops them if the queue is full. */
   #pushStatus(
-    messages: readonly LoggedMessage[],
-    asking: Queued['subscriptions'],
-    from: Queued['from'],
+    messages: readonly StoredMqttMessage[],
+    asking: QueuedMessage['subscriptions'],
+    from: QueuedMessage['from'],
   ): void {
     for (const message of messages) {
-      const subscriptions = asking.filter(({ options }) => covers(options.filter, message.name));
+      const subscriptions = asking.filter(({ options }) =>
+        filterCovers(options.filter, message.name),
+      );
       if (subscriptions.length > 0 && this.#queue.load < 1)
         this.push({ message, subscriptions, from });
     }
@@ -357,7 +362,10 @@ export class Inbox implements Subscriber {
     this.#isSendingRetained = false;
   }
 
-  async #sendRound(first: Query, more: readonly Query[]): Promise<void> {
+  async #sendRound(
+    first: PendingRetainedQuery,
+    more: readonly PendingRetainedQuery[],
+  ): Promise<void> {
     const backlog = this.#retained;
     const pages = await this.#deps.retainedMessages.find(
       first,

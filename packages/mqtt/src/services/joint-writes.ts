@@ -13,25 +13,25 @@ import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { nextTurn, sleep } from '@relevo/base/sleep';
 import type { LiveTopic } from '@relevo/controller/image';
-import type { AppendAnswer, LeaderAppend, Leaders } from '@relevo/node/peers/leaders';
+import type { AppendAnswer, LeaderAppend, PartitionLeaderCalls } from '@relevo/node/peers/leaders';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import type { LeaderWriter } from '@relevo/services/relay/leader-writer';
-import type { JobRecord } from '@relevo/services/relay/plain-jobs';
+import type { MeasuredRecord } from '@relevo/services/relay/plain-jobs';
 import { SEND_TIMEOUT_DEFAULT_MS } from '@relevo/services/relay/plain-producer';
 import type { Relay } from '@relevo/services/relay/relay';
-import { hasEpochs, sessionLost } from './session-store.ts';
+import { supportsSessionEpochs, sessionLostError } from './session-store.ts';
 import type { SessionStoreDeps } from './session-store.ts';
 
 const BATCH_BYTES = 1024 * 1024;
 const POLL_MS = 10;
 
-export interface JointWritesDeps extends Omit<SessionStoreDeps, 'coordinators'> {
+export interface PublishBatcherDeps extends Omit<SessionStoreDeps, 'coordinators'> {
   readonly relay: Relay;
-  readonly leaders: Leaders;
+  readonly leaders: PartitionLeaderCalls;
 }
 
 /** The connection that a record is from. */
-export interface Author {
+export interface PublishingConnection {
   readonly clientId: string;
   readonly epoch: number;
   /** Whether the connection has failed, so that no more of its records may be written. */
@@ -44,35 +44,35 @@ export interface Author {
   fail(error: unknown): void;
 }
 
-export interface PlacedRecord {
+export interface PartitionedRecord {
   readonly topic: LiveTopic;
   readonly partition: number;
-  readonly record: JobRecord;
+  readonly record: MeasuredRecord;
   /** The topic's size limit for a record batch, in bytes. */
   readonly batchBytes: number;
 }
 
 interface Entry {
-  readonly placed: PlacedRecord;
-  readonly author: Author;
+  readonly placed: PartitionedRecord;
+  readonly author: PublishingConnection;
   readonly endMs: number;
   readonly written: () => void;
   readonly reject: (error: unknown) => void;
 }
 
 interface Batch {
-  readonly authors: readonly Author[];
+  readonly authors: readonly PublishingConnection[];
   /** The number of attempts to append this batch whose outcome is unknown. */
   doubts: number;
   isTakenApart: boolean;
 }
 
-export class JointWrites {
-  readonly #deps: JointWritesDeps;
+export class PublishBatcher {
+  readonly #deps: PublishBatcherDeps;
   /** The write queue of each partition, by topic id and partition number. */
-  readonly #lanes = new Map<LiveTopic['id'], (Lane | undefined)[]>();
+  readonly #queues = new Map<LiveTopic['id'], (PartitionQueue | undefined)[]>();
 
-  constructor(deps: JointWritesDeps) {
+  constructor(deps: PublishBatcherDeps) {
     this.#deps = deps;
   }
 
@@ -80,30 +80,30 @@ export class JointWrites {
    * Writes the records of one connection. If a record fails, so does the connection, so that no
    * later record overtakes it.
    */
-  write(author: Author, records: readonly PlacedRecord[]): Promise<void> {
+  write(author: PublishingConnection, records: readonly PartitionedRecord[]): Promise<void> {
     return new Promise((resolve, reject) => {
       const endMs = this.#deps.clock.monotonicMs() + SEND_TIMEOUT_DEFAULT_MS;
       let left = records.length;
       const written = (): void => void (--left === 0 && resolve());
       if (left === 0) resolve();
       for (const placed of records)
-        this.#lane(placed).push({ placed, author, endMs, written, reject });
+        this.#queueFor(placed).push({ placed, author, endMs, written, reject });
     });
   }
 
-  #lane({ topic, partition }: PlacedRecord): Lane {
-    let lanes = this.#lanes.get(topic.id);
+  #queueFor({ topic, partition }: PartitionedRecord): PartitionQueue {
+    let lanes = this.#queues.get(topic.id);
     if (lanes === undefined) {
-      for (const id of this.#lanes.keys())
-        if (!this.#deps.image().topicsById.has(id)) this.#lanes.delete(id);
-      this.#lanes.set(topic.id, (lanes = []));
+      for (const id of this.#queues.keys())
+        if (!this.#deps.image().topicsById.has(id)) this.#queues.delete(id);
+      this.#queues.set(topic.id, (lanes = []));
     }
-    return (lanes[partition] ??= new Lane(topic, partition, this.#deps));
+    return (lanes[partition] ??= new PartitionQueue(topic, partition, this.#deps));
   }
 }
 
-class Lane {
-  readonly #deps: JointWritesDeps;
+class PartitionQueue {
+  readonly #deps: PublishBatcherDeps;
   readonly #writer: LeaderWriter;
   #waiting: Entry[] = [];
   #batch: Batch | undefined;
@@ -111,7 +111,7 @@ class Lane {
   #guard = '';
   #guardMs = -Infinity;
 
-  constructor(topic: LiveTopic, partition: number, deps: JointWritesDeps) {
+  constructor(topic: LiveTopic, partition: number, deps: PublishBatcherDeps) {
     this.#deps = deps;
     this.#writer = deps.relay.producer.writerFor(topic, partition, {
       append: (leader, request) => this.#append(leader, request),
@@ -145,7 +145,7 @@ class Lane {
     this.#waiting = this.#waiting.filter((entry) => {
       const { author, placed } = entry;
       if (author.hasFailed) {
-        entry.reject(sessionLost());
+        entry.reject(sessionLostError());
         return false;
       }
       if (isFull || (author !== taken.at(-1)?.author && !author.isConfirmedSince(this.#guardMs)))
@@ -189,7 +189,7 @@ class Lane {
       return { kind: 'refused', code, message, written: 'no' };
     }
     const writers = authors.map(({ clientId, epoch }) => [clientId, epoch] as const);
-    const fence = hasEpochs(this.#deps) ? { writers, guard: this.#guard } : undefined;
+    const fence = supportsSessionEpochs(this.#deps) ? { writers, guard: this.#guard } : undefined;
     batch.doubts++;
     const answer = await leaders.append(leader, { ...request, fence });
     if (answer.kind === 'appended') return answer;

@@ -11,19 +11,19 @@ import { HIDDEN_ENDS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { RetainedCalls } from '@relevo/coordination/mqtt/retained-shard';
 import type { Offsets } from '@relevo/coordination/mqtt/session-calls';
-import { EARLIEST, LATEST } from '@relevo/groups/log-offsets';
-import type { LogOffsets } from '@relevo/groups/log-offsets';
+import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '@relevo/groups/log-offsets';
+import type { LogOffsetLookup } from '@relevo/groups/log-offsets';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import { CLUSTER } from '@relevo/services/core/access';
-import { AutoTopics } from '@relevo/services/core/auto-topics';
-import type { AutoTopicsDeps } from '@relevo/services/core/auto-topics';
+import { INTERNAL_CALLER } from '@relevo/services/core/access';
+import { TopicAutoCreator } from '@relevo/services/core/auto-topics';
+import type { TopicAutoCreatorDeps } from '@relevo/services/core/auto-topics';
 import { withRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
 import type { Relay } from '@relevo/services/relay/relay';
-import type { Mapping } from './mapping.ts';
-import { firstNameOf, mayReturn } from './restored-topics.ts';
+import type { MqttTopicMapping } from './mapping.ts';
+import { originalTopicName, mayBeRestored } from './restored-topics.ts';
 
 const RETRY_MS = 500;
 
@@ -37,7 +37,7 @@ export interface Partition {
   readonly number: number;
 }
 
-export interface Chunk {
+export interface LogChunk {
   readonly records: readonly ConsumedRecord[];
   /**
    * The next offset to read. If it is below the requested offset, the log has lost its end in an
@@ -48,12 +48,12 @@ export interface Chunk {
   readonly isGap?: boolean;
 }
 
-export interface MappedLogsDeps extends RetryDeps, AutoTopicsDeps {
+export interface MqttTopicLogsDeps extends RetryDeps, TopicAutoCreatorDeps {
   readonly logger: Logger;
-  readonly mapping: Mapping;
+  readonly mapping: MqttTopicMapping;
   readonly relay: Relay;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
-  readonly offsets: LogOffsets;
+  readonly offsets: LogOffsetLookup;
   readonly retained: Pick<Coordinators<RetainedCalls>, 'call'>;
 }
 
@@ -65,22 +65,22 @@ export const partitionsOf = (topic: LiveTopic | undefined): Partition[] =>
   })) ?? [];
 
 /** Finds the partition with this key. Returns undefined if its topic is deleted. */
-export function partitionAt(image: ClusterImage, key: string): Partition | undefined {
+export function partitionByKey(image: ClusterImage, key: string): Partition | undefined {
   const slash = key.lastIndexOf('/');
   const topic = image.topicsById.get(key.slice(0, slash) as Uuid);
   const number = Number(key.slice(slash + 1));
   return topic?.partitions[number] && { key, topic: topic.name, number };
 }
 
-export class MappedLogs {
-  readonly #deps: MappedLogsDeps;
-  readonly #creator: AutoTopics;
+export class MqttTopicLogs {
+  readonly #deps: MqttTopicLogsDeps;
+  readonly #creator: TopicAutoCreator;
   readonly #opened = new Map<string, { readonly id: string; readonly origins: Offsets }>();
   readonly #opening = new Map<string, Promise<LiveTopic>>();
 
-  constructor(deps: MappedLogsDeps) {
+  constructor(deps: MqttTopicLogsDeps) {
     this.#deps = deps;
-    this.#creator = new AutoTopics(deps);
+    this.#creator = new TopicAutoCreator(deps);
   }
 
   /** Returns the topic if it is ready for MQTT, or undefined if `open` must be called first. */
@@ -117,7 +117,7 @@ export class MappedLogs {
     const { image, offsets, mapping } = this.#deps;
     if (levelOf(image().features, METADATA_VERSION) < HIDDEN_ENDS_LEVEL) return 0;
     const topic = await this.open(partition.topic);
-    const firstName = firstNameOf(topic);
+    const firstName = originalTopicName(topic);
     if (firstName === topic.name && topic.history.origin === 'creation') return 0;
     const epoch = topic.history.restores[0]?.[partition.number] ?? -1;
     const restoredAt = Math.max(await offsets.epochEnd(topic.name, partition.number, epoch), 0);
@@ -143,7 +143,9 @@ export class MappedLogs {
     const { image, offsets, logger } = this.#deps;
     const ends: Record<string, number> = {};
     if (levelOf(image().features, METADATA_VERSION) < HIDDEN_ENDS_LEVEL) return ends;
-    const topics = [...image().storedTopics.values()].filter((topic) => mayReturn(topic, names));
+    const topics = [...image().storedTopics.values()].filter((topic) =>
+      mayBeRestored(topic, names),
+    );
     const lookUps = topics.flatMap(({ id, storageName, partitions }) =>
       partitions.map(async (_, number) => {
         try {
@@ -167,7 +169,11 @@ export class MappedLogs {
    * Reads from the offset `from`, waiting for records and retrying after errors. Returns undefined
    * if the signal has aborted, or the topic is deleted.
    */
-  async read(partition: Partition, from: number, signal: AbortSignal): Promise<Chunk | undefined> {
+  async read(
+    partition: Partition,
+    from: number,
+    signal: AbortSignal,
+  ): Promise<LogChunk | undefined> {
     const { logger, timers } = this.#deps;
     while (!signal.aborted && this.#exists(partition)) {
       try {
@@ -193,14 +199,14 @@ export class MappedLogs {
     const { image, freshness } = this.#deps;
     // If the creation fails, the topic may exist all the same, so catch up on metadata.
     await this.#creator
-      .ensure(CLUSTER, name)
+      .ensure(INTERNAL_CALLER, name)
       .catch(() => withRetries(this.#deps, () => freshness.untilCurrent()));
     return image().topicsByName.has(name);
   }
 
   async #open(name: string): Promise<LiveTopic> {
     const { relay, retained } = this.#deps;
-    await this.#creator.ensure(CLUSTER, name);
+    await this.#creator.ensure(INTERNAL_CALLER, name);
     const topic = await relay.producer.topic(name);
     const follow = (ends?: Offsets): Promise<Offsets | null> =>
       retained.call(name, 'follow', { topicId: topic.id, ends });
@@ -215,30 +221,30 @@ export class MappedLogs {
   async #endsOf(partitions: readonly Partition[]): Promise<Offsets> {
     const ends = partitions.map(
       async ({ key, topic, number }) =>
-        [key, await this.#deps.offsets.find(topic, number, LATEST, 'stable')] as const,
+        [key, await this.#deps.offsets.find(topic, number, LATEST_TIMESTAMP, 'stable')] as const,
     );
     return Object.fromEntries(await Promise.all(ends));
   }
 
   #exists({ key }: Partition): boolean {
-    return partitionAt(this.#deps.image(), key) !== undefined;
+    return partitionByKey(this.#deps.image(), key) !== undefined;
   }
 
   #fetch(
     { topic, number }: Partition,
     offset: number,
     signal: AbortSignal,
-  ): Promise<Chunk | undefined> {
+  ): Promise<LogChunk | undefined> {
     return new Promise((resolve, reject) => {
       let records: readonly ConsumedRecord[] = [];
-      const finish = (chunk?: Chunk): void => {
+      const finish = (chunk?: LogChunk): void => {
         signal.removeEventListener('abort', abort);
         consumer.stop();
         resolve(chunk);
       };
       const abort = (): void => finish();
       const request = { topic, partitions: [number], from: { offset, leaderEpoch: -1 } };
-      const consumer = this.#deps.relay.consume(CLUSTER, request, {
+      const consumer = this.#deps.relay.consume(INTERNAL_CALLER, request, {
         records: (more) => {
           records = records.concat(more);
           return true;
@@ -255,10 +261,13 @@ export class MappedLogs {
     });
   }
 
-  async #intoRange({ topic, number }: Partition, from: number): Promise<Chunk> {
+  async #intoRange({ topic, number }: Partition, from: number): Promise<LogChunk> {
     const { offsets } = this.#deps;
-    const start = await offsets.find(topic, number, EARLIEST);
+    const start = await offsets.find(topic, number, EARLIEST_TIMESTAMP);
     if (from < start) return { records: [], next: start, isGap: true };
-    return { records: [], next: Math.min(from, await offsets.find(topic, number, LATEST)) };
+    return {
+      records: [],
+      next: Math.min(from, await offsets.find(topic, number, LATEST_TIMESTAMP)),
+    };
   }
 }

@@ -1,19 +1,19 @@
 /** Maps MQTT topic names to the Relevo topics and partitions that store their messages. */
 import { utf8Encode, utf8Length } from '@relevo/base/bytes';
-import { covers, isMqttName, overlap } from '@relevo/domain/mqtt-names';
-import type { MqttRule } from '@relevo/node/config/mqtt-config';
+import { filterCovers, isMqttName, filtersOverlap } from '@relevo/domain/mqtt-names';
+import type { MqttTopicRule } from '@relevo/node/config/mqtt-config';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import { partitionForKey } from '@relevo/record/murmur2';
-import { keyOf } from './messages.ts';
+import { recordKeyText } from './messages.ts';
 
 const DEFAULT_TOPIC = 'mqtt';
 const NAME_BYTES_MAX = 65_535;
 
-export class Mapping {
-  readonly #rules: readonly MqttRule[];
+export class MqttTopicMapping {
+  readonly #rules: readonly MqttTopicRule[];
   readonly #hasLevels: boolean;
 
-  constructor(rules: readonly MqttRule[]) {
+  constructor(rules: readonly MqttTopicRule[]) {
     this.#rules = rules;
     this.#hasLevels = rules.some(({ levels }) => levels !== undefined);
   }
@@ -39,8 +39,8 @@ export class Mapping {
   targetsOf(filter: string): string[] {
     const topics = new Set<string>();
     for (const rule of this.#rules) {
-      if (overlap(rule.filter, filter)) topics.add(rule.topic);
-      if (covers(rule.filter, filter)) return [...topics];
+      if (filtersOverlap(rule.filter, filter)) topics.add(rule.topic);
+      if (filterCovers(rule.filter, filter)) return [...topics];
     }
     return [...topics.add(DEFAULT_TOPIC)];
   }
@@ -51,7 +51,7 @@ export class Mapping {
    * stored before a mapping rule was added.
    */
   topicsOf(filter: string): string[] {
-    const rules = this.#rules.filter((rule) => overlap(rule.filter, filter));
+    const rules = this.#rules.filter((rule) => filtersOverlap(rule.filter, filter));
     return [...new Set([...rules.map(({ topic }) => topic), DEFAULT_TOPIC])];
   }
 
@@ -70,7 +70,7 @@ export class Mapping {
    * The default topic allows any name, because its messages may be older than the mapping rules.
    */
   nameOf(topic: string, record: ConsumedRecord): string | undefined {
-    const key = keyOf(record) ?? '';
+    const key = recordKeyText(record) ?? '';
     if (this.carries(topic, key)) return key;
     const below = `${topic}/${key}`;
     if (key !== '' && this.carries(topic, below) && utf8Length(below) <= NAME_BYTES_MAX)
@@ -78,8 +78,8 @@ export class Mapping {
     return this.carries(topic, topic) ? topic : undefined;
   }
 
-  #ruleOf(name: string): MqttRule | undefined {
-    return this.#rules.find(({ filter }) => covers(filter, name));
+  #ruleOf(name: string): MqttTopicRule | undefined {
+    return this.#rules.find(({ filter }) => filterCovers(filter, name));
   }
 
   /** Whether a record of `topic` may be delivered under this MQTT name. */
@@ -87,7 +87,7 @@ export class Mapping {
     return (
       isMqttName(name) &&
       (topic === DEFAULT_TOPIC ||
-        this.#rules.some((rule) => rule.topic === topic && covers(rule.filter, name)))
+        this.#rules.some((rule) => rule.topic === topic && filterCovers(rule.filter, name)))
     );
   }
 }

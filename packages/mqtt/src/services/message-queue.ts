@@ -2,7 +2,7 @@
  * The messages that were read from the log for one MQTT session, and are not sent yet. Messages
  * that do not fit into this queue stay in the log, to be read later.
  */
-import type { LoggedMessage } from '@relevo/node/peers/calls/mqtt';
+import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
 import type { Subscription } from './subscription.ts';
 
 const QUEUE_BYTES = 2 * 1024 * 1024;
@@ -14,8 +14,8 @@ const TIGHT_QUEUE_BYTES = 16 * 1024;
 const BROKER_BYTES = 128 * 1024 * 1024;
 const ITEM_BYTES = 128;
 
-export interface Queued {
-  readonly message: LoggedMessage;
+export interface QueuedMessage {
+  readonly message: StoredMqttMessage;
   readonly subscriptions: Pick<Subscription, 'options'>[];
   /**
    * Where the message is from: the log, the retained messages, or a shared subscription. For a
@@ -36,9 +36,9 @@ export interface Queued {
  */
 export class QueueMemory {
   bytes = 0;
-  readonly #holders = new Map<LoggedMessage, { count: number }>();
+  readonly #holders = new Map<StoredMqttMessage, { count: number }>();
 
-  change(message: LoggedMessage, by: 1 | -1): void {
+  change(message: StoredMqttMessage, by: 1 | -1): void {
     this.bytes += by * ITEM_BYTES;
     const holders = this.#holders.get(message);
     if (holders === undefined) this.#holders.set(message, { count: 1 });
@@ -49,7 +49,7 @@ export class QueueMemory {
 }
 
 export class MessageQueue {
-  readonly #items: Queued[] = [];
+  readonly #items: QueuedMessage[] = [];
   readonly #memory: QueueMemory;
   #bytes = 0;
 
@@ -57,7 +57,7 @@ export class MessageQueue {
     this.#memory = memory;
   }
 
-  get items(): readonly Queued[] {
+  get items(): readonly QueuedMessage[] {
     return this.#items;
   }
 
@@ -66,13 +66,13 @@ export class MessageQueue {
     return this.#bytes / (this.#memory.bytes > BROKER_BYTES ? TIGHT_QUEUE_BYTES : QUEUE_BYTES);
   }
 
-  push(item: Queued): void {
+  push(item: QueuedMessage): void {
     this.#items.push(item);
     this.#bytes += item.message.size;
     this.#memory.change(item.message, 1);
   }
 
-  shift(): Queued | undefined {
+  shift(): QueuedMessage | undefined {
     const item = this.#items.shift();
     if (item === undefined) return undefined;
     this.#bytes -= item.message.size;

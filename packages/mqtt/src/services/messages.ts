@@ -5,7 +5,11 @@
 import { Buffer, isUtf8 } from 'node:buffer';
 import { packRow, unpackRow } from '@relevo/coordination/mqtt/table';
 import type { PackedRecord } from '@relevo/coordination/mqtt/table';
-import type { LoggedMessage, Message, Source } from '@relevo/node/peers/calls/mqtt';
+import type {
+  StoredMqttMessage,
+  MqttMessage,
+  MqttMessageLocation,
+} from '@relevo/node/peers/calls/mqtt';
 import type { ConsumedRecord, RecordHeader } from '@relevo/node/peers/calls/records';
 import type { PlainRecord } from '@relevo/services/relay/records';
 
@@ -27,7 +31,7 @@ export interface KeyedRecord extends PlainRecord {
   readonly headers: readonly RecordHeader[];
 }
 
-export function recordOf(message: Message, clientId: Uint8Array): KeyedRecord {
+export function messageToRecord(message: MqttMessage, clientId: Uint8Array): KeyedRecord {
   const headers: RecordHeader[] = [
     { key: 'mqtt-qos', value: QOS_TEXTS[message.qos] },
     { key: 'mqtt-client-id', value: clientId },
@@ -51,7 +55,11 @@ export function recordOf(message: Message, clientId: Uint8Array): KeyedRecord {
  * Converts a record to an MQTT message, without the headers that MQTT cannot carry. The payload is
  * copied, so that a queued message does not keep its whole record batch in memory.
  */
-export function messageIn(record: PlainRecord, name: string, source: Source): LoggedMessage {
+export function recordToMessage(
+  record: PlainRecord,
+  name: string,
+  source: MqttMessageLocation,
+): StoredMqttMessage {
   const clientId = textOf(header(record, 'mqtt-client-id'));
   const text = clientId === undefined ? plainTextOf : textOf;
   const payload = new Uint8Array(record.value ?? []);
@@ -99,11 +107,16 @@ export function messageIn(record: PlainRecord, name: string, source: Source): Lo
 export const isRetained = (record: PlainRecord): boolean =>
   textOf(header(record, 'mqtt-retain')) === 'true';
 
-export const expiresMsOf = ({ timestampMs, expirySeconds }: LoggedMessage): number | undefined =>
+export const expiresMsOf = ({
+  timestampMs,
+  expirySeconds,
+}: StoredMqttMessage): number | undefined =>
   expirySeconds === undefined ? undefined : timestampMs + 1000 * expirySeconds;
 
 /** Returns the record's key as text, or undefined if MQTT cannot carry it. */
-export const keyOf = (record: Pick<ConsumedRecord, 'key' | 'headers'>): string | undefined =>
+export const recordKeyText = (
+  record: Pick<ConsumedRecord, 'key' | 'headers'>,
+): string | undefined =>
   header(record, 'mqtt-client-id') === undefined ? plainTextOf(record.key) : textOf(record.key);
 
 /**

@@ -10,18 +10,18 @@ import type { LiveTopic } from '@relevo/controller/image';
 import { decideAction } from '@relevo/controller/topics/topic-state';
 import type { BatchProducer, Lane, OutboxEntry } from '@relevo/coordination/mqtt/session-calls';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
-import type { ProducerIds } from '@relevo/services/core/producer-ids';
+import type { ProducerIdAllocator } from '@relevo/services/core/producer-ids';
 import { SEND_TIMEOUT_DEFAULT_MS } from '@relevo/services/relay/plain-producer';
-import { portionsOf } from '@relevo/services/relay/portions';
+import { splitIntoBatches } from '@relevo/services/relay/portions';
 import { unpackRecord } from './messages.ts';
-import type { PublisherDeps } from './publisher.ts';
-import { hasEpochs } from './session-store.ts';
+import type { SessionPublisherDeps } from './publisher.ts';
+import { supportsSessionEpochs } from './session-store.ts';
 
 const BATCH_BYTES = 1024 * 1024;
 
-export interface OutboxWriterDeps extends PublisherDeps {
+export interface OutboxWriterDeps extends SessionPublisherDeps {
   readonly logger: Logger;
-  readonly producerIds: Pick<ProducerIds, 'take'>;
+  readonly producerIds: Pick<ProducerIdAllocator, 'take'>;
 }
 
 interface Writer {
@@ -122,12 +122,12 @@ export class OutboxWriter {
     // The topic may have been re-created with fewer partitions since the message was queued.
     const partition = lane.partition % topic.partitions.length;
     const records = entries.map(({ bytes }) => ({ ...unpackRecord(bytes), partition }));
-    const [portion] = portionsOf(topic.name, records, {
+    const [portion] = splitIntoBatches(topic.name, records, {
       ...relay.producer.layoutOf(topic),
       batchBytes: Infinity,
     });
     const writers = entries.map((entry) => [entry.clientId, entry.epoch ?? 0] as const);
-    const fence = hasEpochs(this.#deps) ? { writers } : undefined;
+    const fence = supportsSessionEpochs(this.#deps) ? { writers } : undefined;
     const call = { acks: -1, fence, endMs: clock.monotonicMs() + SEND_TIMEOUT_DEFAULT_MS };
     const numbers = {
       partition,

@@ -11,26 +11,26 @@ import { willKey } from '@relevo/coordination/mqtt/will-index';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
 import { MQTT_EVICT, MQTT_PROBE } from '@relevo/node/peers/calls/mqtt';
 import { withRetries } from '@relevo/services/core/failover-retries';
-import { callCoordinator, hasEpochs } from './session-store.ts';
+import { callCoordinator, supportsSessionEpochs } from './session-store.ts';
 import type { SessionStoreDeps } from './session-store.ts';
-import { CONFIRMED_MS } from './session.ts';
-import type { Session } from './session.ts';
+import { SESSION_CONFIRMATION_TTL_MS } from './session.ts';
+import type { MqttSession } from './session.ts';
 
 const LOOK_MS = 100;
 
-export interface PredecessorsDeps extends SessionStoreDeps {
+export interface SessionTakeoverDeps extends SessionStoreDeps {
   readonly brokerCalls: BrokerCalls;
 }
 
 /** Finds a connection of this broker. It has no session while it is still connecting. */
-type Find = (id: ConnectionId) => { readonly session?: Session } | undefined;
+type Find = (id: ConnectionId) => { readonly session?: MqttSession } | undefined;
 
-export class Predecessors {
-  readonly #deps: PredecessorsDeps;
+export class SessionTakeover {
+  readonly #deps: SessionTakeoverDeps;
   readonly #evict: BrokerCall<ConnectionId, void>;
   readonly #probe: BrokerCall<ConnectionId, 'open' | 'unsure' | 'closed'>;
 
-  constructor(find: Find, deps: PredecessorsDeps) {
+  constructor(find: Find, deps: SessionTakeoverDeps) {
     this.#deps = deps;
     // First handle the old connection's queued packets: on a busy broker, a device's new CONNECT
     // can overtake its last PUBLISH and DISCONNECT.
@@ -65,11 +65,13 @@ export class Predecessors {
    * Finds the other clients that have the same will message. They may be the same device under an
    * earlier client id.
    */
-  async withWill(will: Will): Promise<StoredClient[]> {
-    if (!hasEpochs(this.#deps)) return [];
+  async clientsWithSameWill(will: Will): Promise<StoredClient[]> {
+    if (!supportsSessionEpochs(this.#deps)) return [];
     const request = { key: willKey(will) };
     const found = await withRetries(this.#deps, () =>
-      Promise.all(this.#deps.coordinators.callEach('withWill', request, CONFIRMED_MS)),
+      Promise.all(
+        this.#deps.coordinators.callEach('withWill', request, SESSION_CONFIRMATION_TTL_MS),
+      ),
     );
     return found.flat().filter(({ clientId }) => clientId !== will.clientId);
   }
@@ -78,7 +80,7 @@ export class Predecessors {
    * Waits until the client's will message, if one is due, is in the log. Does nothing if the
    * client's connection is still open.
    */
-  async settle(client: StoredClient): Promise<void> {
+  async awaitWill(client: StoredClient): Promise<void> {
     const { clientId, connection, state } = client;
     if (state === 'connected') {
       if (await this.#isOpen(client)) return;
@@ -114,7 +116,7 @@ export class Predecessors {
    */
   async #answer<Answer>(broker: number, call: Promise<Answer>): Promise<Answer | undefined> {
     const settled = Promise.allSettled([call]);
-    for (let waitedMs = 0; waitedMs < CONFIRMED_MS; waitedMs += LOOK_MS) {
+    for (let waitedMs = 0; waitedMs < SESSION_CONFIRMATION_TTL_MS; waitedMs += LOOK_MS) {
       const [outcome] = (await Promise.race([settled, sleep(this.#deps.timers, LOOK_MS)])) ?? [];
       if (outcome?.status === 'fulfilled') return outcome.value;
       if (outcome !== undefined || this.#isFenced(broker)) break;

@@ -9,15 +9,15 @@ import { ApiError } from '@relevo/base/errors';
 import type { LiveTopic } from '@relevo/controller/image';
 import { checkAllowed } from '@relevo/controller/topics/topic-state';
 import type { OutboxEntry } from '@relevo/coordination/mqtt/session-calls';
-import type { Message } from '@relevo/node/peers/calls/mqtt';
+import type { MqttMessage } from '@relevo/node/peers/calls/mqtt';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import type { Caller } from '@relevo/services/core/caller';
-import { jobRecord } from '@relevo/services/relay/plain-jobs';
+import { measureRecord } from '@relevo/services/relay/plain-jobs';
 import type { Relay } from '@relevo/services/relay/relay';
-import type { Author, JointWrites, PlacedRecord } from './joint-writes.ts';
-import type { MappedLogs } from './mapped-logs.ts';
-import type { Mapping } from './mapping.ts';
-import { packRecord, recordOf } from './messages.ts';
+import type { PublishingConnection, PublishBatcher, PartitionedRecord } from './joint-writes.ts';
+import type { MqttTopicLogs } from './mapped-logs.ts';
+import type { MqttTopicMapping } from './mapping.ts';
+import { packRecord, messageToRecord } from './messages.ts';
 import type { KeyedRecord } from './messages.ts';
 import type { MqttRights } from './rights.ts';
 import { callCoordinator } from './session-store.ts';
@@ -25,45 +25,45 @@ import type { SessionStore, SessionStoreDeps } from './session-store.ts';
 
 const NO_LIMIT = { topic: '', bytes: Infinity, advice: '' };
 
-export interface PublisherDeps extends SessionStoreDeps {
+export interface SessionPublisherDeps extends SessionStoreDeps {
   readonly relay: Relay;
-  readonly writes: JointWrites;
-  readonly logs: MappedLogs;
-  readonly mapping: Mapping;
+  readonly writes: PublishBatcher;
+  readonly logs: MqttTopicLogs;
+  readonly mapping: MqttTopicMapping;
   readonly rights: MqttRights;
 }
 
-export interface Publish {
+export interface PublishRequest {
   readonly kind: 'publish';
-  readonly message: Message;
+  readonly message: MqttMessage;
   readonly packetId: number;
   readonly done: (refusal?: ApiError) => void;
   refusal?: ApiError | undefined;
 }
 
-export interface Release {
+export interface PubrelRequest {
   readonly kind: 'release';
   readonly packetId: number;
   readonly done: () => void;
 }
 
-export class Publisher {
+export class SessionPublisher {
   /** The packet ids of the QoS 2 messages that the client has published, but not yet released with PUBREL. */
   readonly received: Set<number>;
   /** The topic of each QoS 2 message that arrived on this connection and awaits PUBREL, by packet id. */
   readonly #topics = new Map<number, string>();
-  readonly #author: Author;
+  readonly #author: PublishingConnection;
   readonly #caller: Caller;
   readonly #clientId: Uint8Array;
   readonly #store: SessionStore | undefined;
-  readonly #deps: PublisherDeps;
+  readonly #deps: SessionPublisherDeps;
 
   /** `store` is undefined for a session that ends with its connection. */
   constructor(
-    author: Author & { readonly caller: Caller },
+    author: PublishingConnection & { readonly caller: Caller },
     store: SessionStore | undefined,
     received: readonly number[],
-    deps: PublisherDeps,
+    deps: SessionPublisherDeps,
   ) {
     this.#author = author;
     this.#caller = author.caller;
@@ -77,14 +77,14 @@ export class Publisher {
    * Whether the request is first stored at the session's coordinator (QoS 2 of a persistent
    * session), instead of going straight to the log. One call of `write` must not mix both kinds.
    */
-  usesOutbox(request: Publish | Release): boolean {
+  usesOutbox(request: PublishRequest | PubrelRequest): boolean {
     return this.#store !== undefined && (request.kind === 'release' || request.message.qos === 2);
   }
 
   /** Handles PUBLISH and PUBREL packets, then calls `done` on each. If the promise rejects, no `done` is called. */
-  async write(group: readonly (Publish | Release)[]): Promise<void> {
+  async write(group: readonly (PublishRequest | PubrelRequest)[]): Promise<void> {
     const { mapping, rights, logs, writes, relay } = this.#deps;
-    const direct: PlacedRecord[] = [];
+    const direct: PartitionedRecord[] = [];
     for (const request of group) {
       if (request.kind === 'release') {
         this.#release(request);
@@ -93,16 +93,21 @@ export class Publisher {
       const { message, packetId } = request;
       if (message.qos === 2 && this.received.has(packetId)) continue;
       const topic = mapping.topicOf(message.name);
-      const record = recordOf(message, this.#clientId);
+      const record = messageToRecord(message, this.#clientId);
       const placed =
         rights.publishRefusal(this.#caller, message.name, topic) ??
-        place(this.#deps, record, logs.opened(topic) ?? (await logs.open(topic)));
+        assignPartition(this.#deps, record, logs.opened(topic) ?? (await logs.open(topic)));
       if (placed instanceof ApiError) {
         request.refusal = placed;
         continue;
       }
       if (relay.payloadChecks.isOn(placed.topic)) {
-        request.refusal = await payloadRefusal(this.#deps, this.#caller, message, placed.topic);
+        request.refusal = await schemaViolationError(
+          this.#deps,
+          this.#caller,
+          message,
+          placed.topic,
+        );
         if (request.refusal !== undefined) continue;
       }
       if (message.qos === 2) {
@@ -124,7 +129,7 @@ export class Publisher {
     }
   }
 
-  #release({ packetId }: Release): void {
+  #release({ packetId }: PubrelRequest): void {
     if (!this.received.delete(packetId)) return;
     const known = this.#topics.get(packetId);
     this.#store?.releasedTopics.push(
@@ -133,7 +138,7 @@ export class Publisher {
     this.#topics.delete(packetId);
   }
 
-  async #flush(group: readonly (Publish | Release)[]): Promise<void> {
+  async #flush(group: readonly (PublishRequest | PubrelRequest)[]): Promise<void> {
     const { clientId } = this.#caller;
     await this.#store?.save();
     if (group.some(({ kind }) => kind === 'publish'))
@@ -146,13 +151,13 @@ export class Publisher {
  * the size were checked only at the append, other clients' records in the same batch would fail
  * too.
  */
-export function place(
-  { relay, mapping }: PublisherDeps,
+export function assignPartition(
+  { relay, mapping }: SessionPublisherDeps,
   record: KeyedRecord,
   topic: LiveTopic,
-): PlacedRecord | ApiError {
+): PartitionedRecord | ApiError {
   const { wallMs, batchBytes, partitions } = relay.producer.layoutOf(topic);
-  const measured = jobRecord(record, 0, wallMs, NO_LIMIT);
+  const measured = measureRecord(record, 0, wallMs, NO_LIMIT);
   const { bytes } = measured;
   if (BATCH_OVERHEAD + bytes <= batchBytes)
     return {
@@ -169,14 +174,14 @@ export function place(
  * Checks a message against the schemas of its topic, and returns the error if it is refused. An
  * empty retained message is a deletion, and passes like a tombstone.
  */
-export async function payloadRefusal(
-  { relay }: PublisherDeps,
+export async function schemaViolationError(
+  { relay }: SessionPublisherDeps,
   caller: Caller,
-  message: Message,
+  message: MqttMessage,
   topic: LiveTopic,
 ): Promise<ApiError | undefined> {
   if (message.retain && message.payload.length === 0) return undefined;
-  const record = recordOf(message, utf8Encode(caller.clientId));
+  const record = messageToRecord(message, utf8Encode(caller.clientId));
   const refusal = await relay.payloadChecks.refusalOf(caller, topic, [record]);
   // Throw a retriable error: that closes the connection, so the device sends the message again. If
   // the error were sent as a refusal, the device would treat it as final.
@@ -185,9 +190,9 @@ export async function payloadRefusal(
 }
 
 export const outboxEntry = (
-  placed: PlacedRecord,
+  placed: PartitionedRecord,
   record: KeyedRecord,
-  { clientId, epoch }: Pick<Author, 'clientId' | 'epoch'>,
+  { clientId, epoch }: Pick<PublishingConnection, 'clientId' | 'epoch'>,
 ): OutboxEntry => ({
   clientId,
   ...(epoch > 0 && { epoch }),

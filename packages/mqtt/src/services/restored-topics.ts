@@ -2,39 +2,42 @@
 import type { Uuid } from '@relevo/base/ids';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { lastRestoreOf, timelineOf } from '@relevo/controller/metadata/topic-image';
-import { splitKey } from '@relevo/coordination/carried/entries';
+import { splitPartitionKey } from '@relevo/coordination/carried/entries';
 import type { Offsets } from '@relevo/coordination/mqtt/session-calls';
 import { firstTimeline, forkBetween } from '@relevo/domain/timeline';
 
 /** Returns the name with which the topic was created. */
-export const firstNameOf = ({ id, storageName }: StoredTopic): string =>
+export const originalTopicName = ({ id, storageName }: StoredTopic): string =>
   storageName.replace(`.${id}`, '');
 
 /** Whether the topic has lost one of `names` by being deleted, and could still be restored under that name. */
-export function mayReturn(topic: StoredTopic, names: ReadonlySet<string>): boolean {
+export function mayBeRestored(topic: StoredTopic, names: ReadonlySet<string>): boolean {
   if (names.has(topic.deletion ? topic.deletion.name : topic.name))
     return topic.deletion !== undefined;
-  return lastRestoreOf(topic) !== undefined && names.has(firstNameOf(topic));
+  return lastRestoreOf(topic) !== undefined && names.has(originalTopicName(topic));
 }
 
 /** Returns the topic of the partition with this key, also a deleted one that can still be restored. */
-export const topicAt = (image: ClusterImage, key: string): StoredTopic | undefined =>
+export const topicByPartitionKey = (image: ClusterImage, key: string): StoredTopic | undefined =>
   // The cast is safe: an invalid id is just not found.
-  image.storedTopics.get(splitKey(key)[0] as Uuid);
+  image.storedTopics.get(splitPartitionKey(key)[0] as Uuid);
 
 /**
  * Returns the offset up to which the deleted partition `deletedKey` and the partition `key` have
  * the same records, because one was restored from a backup of the other. Undefined if they are
  * unrelated.
  */
-export function sharedEnd(
+export function commonPrefixEnd(
   image: ClusterImage,
   deletedKey: string,
   key: string,
 ): number | undefined {
-  const [id, number] = splitKey(deletedKey);
-  if (number !== splitKey(key)[1]) return undefined;
-  const [deleted, topic] = [topicAt(image, deletedKey), topicAt(image, key)];
+  const [id, number] = splitPartitionKey(deletedKey);
+  if (number !== splitPartitionKey(key)[1]) return undefined;
+  const [deleted, topic] = [
+    topicByPartitionKey(image, deletedKey),
+    topicByPartitionKey(image, key),
+  ];
   if (topic === undefined || (deleted && !deleted.deletion)) return undefined;
   const before = deleted ? timelineOf(deleted) : firstTimeline(id);
   return forkBetween(before, timelineOf(topic))?.ends[number];
@@ -42,9 +45,9 @@ export function sharedEnd(
 
 /** Returns `offsets[key]`. For a partition restored from a backup, it falls back to the offset in the original. */
 export function offsetIn(image: ClusterImage, offsets: Offsets, key: string): number | undefined {
-  if (key in offsets || !lastRestoreOf(topicAt(image, key))) return offsets[key];
+  if (key in offsets || !lastRestoreOf(topicByPartitionKey(image, key))) return offsets[key];
   const related = Object.entries(offsets).flatMap(([other, offset]) => {
-    const end = sharedEnd(image, other, key);
+    const end = commonPrefixEnd(image, other, key);
     return end === undefined ? [] : Math.min(offset, end);
   });
   return related.length === 0 ? undefined : Math.max(...related);

@@ -5,8 +5,8 @@
  * in this way get their retained messages first.
  */
 import type { Offsets, Progress, RetainedQuery } from '@relevo/coordination/mqtt/session-calls';
-import type { LoggedMessage } from '@relevo/node/peers/calls/mqtt';
-import { FilterTree } from './filter-tree.ts';
+import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
+import { TopicFilterTrie } from './filter-tree.ts';
 
 /** The most topic filters whose retained messages are fetched at once. More would delay newly published messages. */
 const ROUND_FILTERS = 100;
@@ -16,16 +16,16 @@ const ROUND_FILTERS = 100;
  */
 const REPEATS_MAX = 2;
 
-export type Query = { -readonly [Key in keyof RetainedQuery]: RetainedQuery[Key] };
-type Place = Pick<LoggedMessage, 'name' | 'partition' | 'offset'>;
+export type PendingRetainedQuery = { -readonly [Key in keyof RetainedQuery]: RetainedQuery[Key] };
+type Place = Pick<StoredMqttMessage, 'name' | 'partition' | 'offset'>;
 
-export class RetainedBacklog {
+export class PendingRetainedLookups {
   /**
    * The subscriptions that still wait for retained messages, oldest first. In this order, the
    * offsets at which they began (`before`) never decrease.
    */
-  readonly #queries = new Set<Query>();
-  readonly #tree = new FilterTree<Query>();
+  readonly #queries = new Set<PendingRetainedQuery>();
+  readonly #tree = new TopicFilterTrie<PendingRetainedQuery>();
   /** The last record that had to wait for a retained message, by partition key. */
   readonly #held = new Map<string, Place>();
 
@@ -45,17 +45,17 @@ export class RetainedBacklog {
     for (const query of stored) this.add({ ...query, before: (before = query.before ?? before) });
   }
 
-  add(query: Query): void {
+  add(query: PendingRetainedQuery): void {
     if (this.#tree.withFilter(query.filter).length >= REPEATS_MAX) return;
     this.#queries.add(query);
     this.#tree.add(query);
   }
 
-  has(query: Query): boolean {
+  has(query: PendingRetainedQuery): boolean {
     return this.#queries.has(query);
   }
 
-  finish(query: Query): void {
+  finish(query: PendingRetainedQuery): void {
     this.#queries.delete(query);
     this.#tree.delete(query);
     if (this.#queries.size === 0) this.#held.clear();
@@ -91,7 +91,7 @@ export class RetainedBacklog {
    * They must all have subscribed at the same log offsets. Only the first may already have received
    * some of its retained messages, because the request has just one paging cursor.
    */
-  nextRound(): Query[] {
+  nextRound(): PendingRetainedQuery[] {
     const urgent = new Set([...this.#held.values()].flatMap((held) => this.#holders(held)));
     const all = [...this.#queries];
     const first = all.find((query) => urgent.has(query)) ?? all[0];
@@ -108,8 +108,8 @@ export class RetainedBacklog {
     return [...round];
   }
 
-  #holders({ name, partition, offset }: Place): Query[] {
-    const holders: Query[] = [];
+  #holders({ name, partition, offset }: Place): PendingRetainedQuery[] {
+    const holders: PendingRetainedQuery[] = [];
     this.#tree.match(name, (query) => {
       if (name > query.after && offset >= (query.before[partition] ?? Infinity))
         holders.push(query);

@@ -10,7 +10,7 @@ import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { decideAction } from '@relevo/controller/topics/topic-state';
 import type {
-  Followed,
+  ScannedTopics,
   RetainedCalls,
   RetainedMessage,
   RetainedPage,
@@ -18,11 +18,11 @@ import type {
 import type { RetainedQuery } from '@relevo/coordination/mqtt/session-calls';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import type { LoggedMessage } from '@relevo/node/peers/calls/mqtt';
-import { partitionAt, partitionsOf } from './mapped-logs.ts';
-import type { Chunk, MappedLogs, Partition } from './mapped-logs.ts';
-import type { Mapping } from './mapping.ts';
-import { expiresMsOf, isRetained, messageIn, packRecord, unpackRecord } from './messages.ts';
+import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
+import { partitionByKey, partitionsOf } from './mapped-logs.ts';
+import type { LogChunk, MqttTopicLogs, Partition } from './mapped-logs.ts';
+import type { MqttTopicMapping } from './mapping.ts';
+import { expiresMsOf, isRetained, recordToMessage, packRecord, unpackRecord } from './messages.ts';
 
 const RETRY_MS = 200;
 /**
@@ -34,17 +34,17 @@ const CHANGES_BYTES = 4 * 1024 * 1024;
 export interface RetainedMessagesDeps extends Pick<Ports, 'timers' | 'logger' | 'metrics'> {
   readonly image: () => ClusterImage;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
-  readonly retained: Coordinators<RetainedCalls, Followed>;
-  readonly logs: MappedLogs;
-  readonly mapping: Mapping;
+  readonly retained: Coordinators<RetainedCalls, ScannedTopics>;
+  readonly logs: MqttTopicLogs;
+  readonly mapping: MqttTopicMapping;
 }
 
 /**
  * A page of retained messages. Pass `after` in the next query to get the next page; it is undefined
  * on the last page.
  */
-export interface Page {
-  readonly messages: readonly LoggedMessage[];
+export interface RetainedMessagePage {
+  readonly messages: readonly StoredMqttMessage[];
   readonly after: string | undefined;
 }
 
@@ -67,9 +67,12 @@ export class RetainedMessages {
    * for the topic filters in `more`. After an error it returns an empty page, so the caller
    * retries.
    */
-  async find(query: RetainedQuery, more: readonly string[] = []): Promise<[Page, ...Page[]]> {
+  async find(
+    query: RetainedQuery,
+    more: readonly string[] = [],
+  ): Promise<[RetainedMessagePage, ...RetainedMessagePage[]]> {
     const { retained, image, timers, logger } = this.#deps;
-    const existing = Object.entries(query.before).filter(([key]) => partitionAt(image(), key));
+    const existing = Object.entries(query.before).filter(([key]) => partitionByKey(image(), key));
     try {
       const page = await retained.call('', 'find', {
         ...query,
@@ -90,7 +93,7 @@ export class RetainedMessages {
    * Starts scanning the topics' partitions for retained messages, where no scan is running. It is
    * called every second, which also restarts failed scans.
    */
-  follow({ topicIds, positions, origins }: Followed): void {
+  follow({ topicIds, positions, origins }: ScannedTopics): void {
     const { image, logger } = this.#deps;
     const failed = (error: unknown): void =>
       logger.debug('retained messages were not stored', { reason: messageOf(error) });
@@ -127,13 +130,13 @@ export class RetainedMessages {
     return id !== undefined && decideAction(image, id, 'retain') !== 'allowed';
   }
 
-  #unpack(page: RetainedPage): Page {
+  #unpack(page: RetainedPage): RetainedMessagePage {
     const messages = page.messages.flatMap((stored) => {
-      const topic = partitionAt(this.#deps.image(), stored.partition)?.topic;
+      const topic = partitionByKey(this.#deps.image(), stored.partition)?.topic;
       const record = unpackRecord(stored.bytes);
       // A mirror imports messages under the names that its source has mapped to the topic.
       if (topic === undefined || !this.#deps.mapping.carries(topic, record.name)) return [];
-      return [messageIn(record, record.name, { ...stored, topic })];
+      return [recordToMessage(record, record.name, { ...stored, topic })];
     });
     return { messages, after: page.after };
   }
@@ -166,7 +169,7 @@ export class RetainedMessages {
   }
 
   #changesIn(
-    { records, next }: Chunk,
+    { records, next }: LogChunk,
     { topic, key: partition }: Partition,
     end: number,
   ): Pick<RetainedCalls['index'][0], 'changes' | 'to'> {
@@ -177,7 +180,7 @@ export class RetainedMessages {
       if (size > CHANGES_BYTES || offset >= end) return { changes, to: offset };
       const name = this.#deps.mapping.nameOf(topic, record);
       if (name === undefined) continue;
-      const message = messageIn(record, name, { topic, partition, offset, timestampMs });
+      const message = recordToMessage(record, name, { topic, partition, offset, timestampMs });
       const kept = {
         partition,
         offset,

@@ -4,13 +4,13 @@
  * receive nothing, and losing a permission does not close the connection.
  */
 import type { ApiError } from '@relevo/base/errors';
-import type { Access } from '@relevo/services/core/access';
+import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 
 export class MqttRights {
-  readonly #access: Access;
+  readonly #access: AccessControl;
 
-  constructor(deps: { readonly access: Access }) {
+  constructor(deps: { readonly access: AccessControl }) {
     this.#access = deps.access;
   }
 
@@ -18,9 +18,9 @@ export class MqttRights {
    * Returns the error if the caller may not publish under this MQTT name, or undefined if it may.
    */
   publishRefusal(caller: Caller, name: string, topic: string): ApiError | undefined {
-    return this.#access.holdsMqtt(caller, 'publish', { filter: name, topic, extent: 'all' })
+    return this.#access.hasMqttRight(caller, 'publish', { filter: name, topic, extent: 'all' })
       ? undefined
-      : this.#access.lacks(caller, 'publish', 'mqttTopic', name);
+      : this.#access.auditDenial(caller, 'publish', 'mqttTopic', name);
   }
 
   /**
@@ -39,16 +39,16 @@ export class MqttRights {
     // `a/#` here.
     const extent = access.mode === 'learn' ? 'all' : 'some';
     const holds = (topic: string): boolean =>
-      access.holdsMqtt(caller, 'subscribe', { filter, topic, extent });
+      access.hasMqttRight(caller, 'subscribe', { filter, topic, extent });
     return access.isOpen(caller) || (extent === 'all' ? topics.every(holds) : topics.some(holds))
       ? undefined
-      : access.lacks(caller, 'subscribe', 'mqttTopic', filter);
+      : access.auditDenial(caller, 'subscribe', 'mqttTopic', filter);
   }
 
   mayReceive(caller: Caller, name: string, topic: string): boolean {
     return (
       this.#access.mode !== 'enforce' ||
-      this.#access.holdsMqtt(caller, 'subscribe', { filter: name, topic, extent: 'all' })
+      this.#access.hasMqttRight(caller, 'subscribe', { filter: name, topic, extent: 'all' })
     );
   }
 }

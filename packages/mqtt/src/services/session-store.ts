@@ -7,7 +7,7 @@ import type { RetryPolicy } from '@relevo/base/retry';
 import { nextTurn } from '@relevo/base/sleep';
 import { METADATA_VERSION, MQTT_EPOCHS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import { refusalByState } from '@relevo/controller/topics/topic-state';
+import { topicStateError } from '@relevo/controller/topics/topic-state';
 import type {
   Lane,
   OfConnection,
@@ -18,7 +18,7 @@ import type {
 } from '@relevo/coordination/mqtt/session-calls';
 import type { CallRefusal } from '@relevo/coordination/shard';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
-import { retrying } from '@relevo/node/coordinators/retries';
+import { retryWhile } from '@relevo/node/coordinators/retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
 
 /** How long a call to a session's coordinator is retried. It is longer than any failover. */
@@ -34,25 +34,25 @@ export interface SessionStoreDeps extends RetryDeps {
   readonly coordinators: Coordinators<SessionCalls, Lane>;
 }
 
-export interface Stateful {
+export interface StorableSession {
   readonly id: OfConnection;
   readonly progress: Progress;
   readonly subscriptions: readonly StoredSubscription[];
 }
 
-export const hasEpochs = ({ image }: Pick<SessionStoreDeps, 'image'>): boolean =>
+export const supportsSessionEpochs = ({ image }: Pick<SessionStoreDeps, 'image'>): boolean =>
   levelOf(image().features, METADATA_VERSION) >= MQTT_EPOCHS_LEVEL;
 
 /** Returns an error if the MQTT sessions that read this topic may not change, as during a cluster switchover. */
-export const sessionHold = (image: ClusterImage, topic: string): CallRefusal | undefined =>
-  refusalByState(
+export const sessionFrozenError = (image: ClusterImage, topic: string): CallRefusal | undefined =>
+  topicStateError(
     image,
     image.topicsByName.get(topic)?.id,
     'progress',
     'use or change its MQTT sessions',
   );
 
-export const sessionLost = (): ApiError =>
+export const sessionLostError = (): ApiError =>
   new ApiError('FENCED_INSTANCE_ID', 'this connection has lost its session: connect again');
 
 /**
@@ -67,7 +67,7 @@ export function callCoordinator<Kind extends keyof SessionCalls>(
 ): Promise<SessionCalls[Kind][1]> {
   const { clock, coordinators } = deps;
   const endMs = clock.monotonicMs() + RETRY_TIMEOUT_MS;
-  return retrying(
+  return retryWhile(
     deps,
     // Do not retry a CONNECT that was refused because the memory for sessions is full. That will
     // not change soon, so leave retrying to the client.
@@ -88,13 +88,13 @@ export class SessionStore {
    * subscriptions.
    */
   isSavingSubscriptions = false;
-  readonly #session: Stateful;
+  readonly #session: StorableSession;
   readonly #deps: SessionStoreDeps;
   #last: Promise<void> = Promise.resolve();
   #isLastWaiting = false;
   #number = 0;
 
-  constructor(session: Stateful, deps: SessionStoreDeps) {
+  constructor(session: StorableSession, deps: SessionStoreDeps) {
     this.#session = session;
     this.#deps = deps;
   }
@@ -122,6 +122,7 @@ export class SessionStore {
       outbox: this.outbox.splice(0),
       releasedTopics: [...new Set(this.releasedTopics.splice(0))],
     };
-    if (!(await callCoordinator(this.#deps, 'save', request, id.clientId))) throw sessionLost();
+    if (!(await callCoordinator(this.#deps, 'save', request, id.clientId)))
+      throw sessionLostError();
   }
 }

@@ -14,18 +14,28 @@ import type {
   SessionState,
   StoredSubscription,
 } from '@relevo/coordination/mqtt/session-calls';
-import type { Message, Qos } from '@relevo/node/peers/calls/mqtt';
+import type { MqttMessage, Qos } from '@relevo/node/peers/calls/mqtt';
 import type { Caller } from '@relevo/services/core/caller';
-import { Deliveries } from './deliveries.ts';
-import type { Receiver } from './deliveries.ts';
-import type { ConnectRequest, DeviceSession, Farewell, SubscribeRequest } from './device.ts';
-import { Inbox } from './inbox.ts';
-import { Publisher } from './publisher.ts';
-import type { Publish, PublisherDeps, Release } from './publisher.ts';
-import { SessionStore, callCoordinator, sessionHold, sessionLost } from './session-store.ts';
-import type { Stalls } from './stalls.ts';
-import { Subscriptions, isShared } from './subscriptions.ts';
-import type { SubscriptionsDeps } from './subscriptions.ts';
+import { MqttDeliveries } from './deliveries.ts';
+import type { MessageReceiver } from './deliveries.ts';
+import type {
+  ConnectRequest,
+  DeviceSession,
+  DisconnectOptions,
+  SubscribeRequest,
+} from './device.ts';
+import { SessionInbox } from './inbox.ts';
+import { SessionPublisher } from './publisher.ts';
+import type { PublishRequest, SessionPublisherDeps, PubrelRequest } from './publisher.ts';
+import {
+  SessionStore,
+  callCoordinator,
+  sessionFrozenError,
+  sessionLostError,
+} from './session-store.ts';
+import type { ProcessStallDetector } from './stalls.ts';
+import { SessionSubscriptions, isSharedSubscription } from './subscriptions.ts';
+import type { SessionSubscriptionsDeps } from './subscriptions.ts';
 
 const GROUP_MAX = 1_000;
 /**
@@ -33,7 +43,7 @@ const GROUP_MAX = 1_000;
  * its connection still owns the session. Otherwise they wait, because another broker may have taken
  * over the session while this one was frozen.
  */
-export const CONFIRMED_MS = 3_000;
+export const SESSION_CONFIRMATION_TTL_MS = 3_000;
 const UNCONFIRMED_MAX_MS = 15_000;
 const POLL_MS = 50;
 /**
@@ -42,9 +52,10 @@ const POLL_MS = 50;
  */
 const IDLE_SAVE_MS = 60_000;
 
-export type SessionDeps = PublisherDeps & SubscriptionsDeps & { readonly stalls: Stalls };
+export type MqttSessionDeps = SessionPublisherDeps &
+  SessionSubscriptionsDeps & { readonly stalls: ProcessStallDetector };
 
-export interface SessionOptions extends ConnectRequest, SessionState {
+export interface MqttSessionOptions extends ConnectRequest, SessionState {
   readonly id: OfConnection;
   readonly caller: Caller;
   readonly isResumed: boolean;
@@ -65,17 +76,17 @@ interface Change<Item, Outcome> {
 }
 
 type Request =
-  | Publish
-  | Release
+  | PublishRequest
+  | PubrelRequest
   | ({ readonly kind: 'subscribe' } & Change<SubscribeRequest, Qos | ApiError>)
   | ({ readonly kind: 'unsubscribe' } & Change<{ readonly filter: string }, boolean>);
 
-export class Session implements DeviceSession {
+export class MqttSession implements DeviceSession {
   readonly id: OfConnection;
   readonly caller: Caller;
   readonly isResumed: boolean;
   readonly receiveMaximum: number;
-  readonly inbox: Inbox;
+  readonly inbox: SessionInbox;
   readonly epoch: number;
   hasFailed = false;
   /**
@@ -83,15 +94,15 @@ export class Session implements DeviceSession {
    * of the last request that the coordinator has confirmed.
    */
   confirmedMs: number;
-  receiver: Receiver | undefined;
-  readonly #deps: SessionDeps;
+  receiver: MessageReceiver | undefined;
+  readonly #deps: MqttSessionDeps;
   readonly #isPersistent: boolean;
-  readonly #onDoubt: SessionOptions['onDoubt'];
+  readonly #onDoubt: MqttSessionOptions['onDoubt'];
   readonly #onClosed: () => void;
   readonly #store: SessionStore;
-  readonly #publisher: Publisher;
-  readonly #subscriptions: Subscriptions;
-  readonly #deliveries: Deliveries;
+  readonly #publisher: SessionPublisher;
+  readonly #subscriptions: SessionSubscriptions;
+  readonly #deliveries: MqttDeliveries;
   readonly #requests: Request[] = [];
   #working: Promise<void> | undefined;
   #closing: Promise<void> | undefined;
@@ -101,7 +112,7 @@ export class Session implements DeviceSession {
   #isSubscribing = false;
   #saveMs = 0;
 
-  constructor(options: SessionOptions, deps: SessionDeps) {
+  constructor(options: MqttSessionOptions, deps: MqttSessionDeps) {
     const { caller, progress } = options;
     this.id = options.id;
     this.caller = caller;
@@ -113,16 +124,16 @@ export class Session implements DeviceSession {
     this.epoch = options.epoch;
     this.#onDoubt = options.onDoubt;
     this.#onClosed = options.onClosed;
-    this.inbox = new Inbox(this, deps);
+    this.inbox = new SessionInbox(this, deps);
     this.#store = new SessionStore(this, deps);
-    this.#publisher = new Publisher(
+    this.#publisher = new SessionPublisher(
       this,
       this.#isPersistent ? this.#store : undefined,
       progress?.received ?? [],
       deps,
     );
-    this.#subscriptions = new Subscriptions(this, deps);
-    this.#deliveries = new Deliveries(this, progress, deps);
+    this.#subscriptions = new SessionSubscriptions(this, deps);
+    this.#deliveries = new MqttDeliveries(this, progress, deps);
   }
 
   get clientId(): string {
@@ -154,18 +165,18 @@ export class Session implements DeviceSession {
     return this.#subscriptions.resume(state);
   }
 
-  start(receiver: Receiver): void {
+  start(receiver: MessageReceiver): void {
     if (this.isDetached) return receiver.end('unavailable', 'the session has ended: connect again');
     this.receiver = receiver;
     this.wake();
   }
 
-  publish(message: Message, packetId: number, done: Publish['done']): void {
+  publish(message: MqttMessage, packetId: number, done: PublishRequest['done']): void {
     this.#hasRetained ||= message.retain;
     this.#enqueue({ kind: 'publish', message, packetId, done, refusal: undefined });
   }
 
-  release(packetId: number, done: Release['done']): void {
+  release(packetId: number, done: PubrelRequest['done']): void {
     this.#enqueue({ kind: 'release', packetId, done });
   }
 
@@ -217,7 +228,10 @@ export class Session implements DeviceSession {
    * connection if the session's coordinator has been unreachable for too long.
    */
   review(nowMs: number, isBrokerIsolated: boolean): void {
-    if (nowMs - this.confirmedMs > (isBrokerIsolated ? CONFIRMED_MS : UNCONFIRMED_MAX_MS))
+    if (
+      nowMs - this.confirmedMs >
+      (isBrokerIsolated ? SESSION_CONFIRMATION_TTL_MS : UNCONFIRMED_MAX_MS)
+    )
       this.fail(
         new ApiError(
           'COORDINATOR_NOT_AVAILABLE',
@@ -233,12 +247,12 @@ export class Session implements DeviceSession {
   checkHolds(): void {
     if (!this.#isPersistent || this.isDetached) return;
     const [hold] = this.inbox.topics.flatMap(
-      (topic) => sessionHold(this.#deps.image(), topic) ?? [],
+      (topic) => sessionFrozenError(this.#deps.image(), topic) ?? [],
     );
     if (hold) this.fail(new ApiError(hold.code, hold.message));
   }
 
-  close(farewell: Farewell): void {
+  close(farewell: DisconnectOptions): void {
     this.receiver = undefined;
     if (this.isDetached) return;
     this.#closing = this.#close(farewell);
@@ -246,7 +260,7 @@ export class Session implements DeviceSession {
     // device may have reconnected elsewhere, under another client id, and published newer retained
     // messages. Its queued PUBLISH packets would overwrite those with old values.
     if (farewell.sendsWill && this.#hasRetained && !this.isConfirmedSince(-Infinity))
-      this.fail(sessionLost());
+      this.fail(sessionLostError());
   }
 
   /** Ends the connection. Resolves when the session is closed. */
@@ -281,7 +295,7 @@ export class Session implements DeviceSession {
     change: (items: readonly Item[]) => Promise<Outcome[]> | Outcome[],
   ): Promise<void> {
     const all = group.flatMap(({ items }) => items);
-    const hasShared = all.some(({ filter }) => isShared(filter));
+    const hasShared = all.some(({ filter }) => isSharedSubscription(filter));
     // A subscription's messages must not be sent before its SUBACK. A shared subscription can
     // receive messages while it is still being set up, so in that case pause deliveries right away.
     this.#isSubscribing = hasShared;
@@ -311,7 +325,7 @@ export class Session implements DeviceSession {
     await Promise.resolve();
     try {
       for (let first; (first = this.#requests[0]) !== undefined;) {
-        if (!this.isConfirmedSince(clock.monotonicMs() - CONFIRMED_MS))
+        if (!this.isConfirmedSince(clock.monotonicMs() - SESSION_CONFIRMATION_TTL_MS))
           await sleep(timers, POLL_MS);
         else await this.#serveGroup(first);
       }
@@ -336,7 +350,7 @@ export class Session implements DeviceSession {
     const usesOutbox = publisher.usesOutbox(first);
     return publisher.write(
       this.#takeGroup(
-        (next): next is Publish | Release =>
+        (next): next is PublishRequest | PubrelRequest =>
           !('items' in next) && publisher.usesOutbox(next) === usesOutbox,
       ),
     );
@@ -359,7 +373,7 @@ export class Session implements DeviceSession {
    * Finishes the earlier requests, stores the state, and tells the coordinator that the connection
    * has ended. If that call fails, the coordinator learns it from the next heartbeat.
    */
-  async #close(farewell: Farewell): Promise<void> {
+  async #close(farewell: DisconnectOptions): Promise<void> {
     this.#deliveries.close();
     await this.#working;
     this.#subscriptions.close();

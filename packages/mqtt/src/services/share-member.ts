@@ -11,23 +11,27 @@ import { sleepOrYield } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { StoredClient, StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
 import type { BrokerStream } from '@relevo/node/peers/broker-calls';
-import type { ShareHead, Tagged, Tags } from '@relevo/node/peers/calls/mqtt';
+import type {
+  SharedSubscriptionHead,
+  TaggedMessages,
+  DeliveryTags,
+} from '@relevo/node/peers/calls/mqtt';
 import { withRetries } from '@relevo/services/core/failover-retries';
-import type { DeliveriesOwner } from './deliveries.ts';
+import type { MqttDeliveriesOwner } from './deliveries.ts';
 import type { SessionStoreDeps } from './session-store.ts';
 
-export interface ShareMemberDeps extends SessionStoreDeps {
+export interface SharedSubscriptionMemberDeps extends SessionStoreDeps {
   readonly nodeId: BrokerId;
   readonly image: () => ClusterImage;
-  readonly joinShare: BrokerStream<ShareHead, Tags, Tagged>;
+  readonly joinShare: BrokerStream<SharedSubscriptionHead, DeliveryTags, TaggedMessages>;
 }
 
 /**
  * Returns the broker that distributes an MQTT shared subscription's messages, or this broker if no
  * live one does. `client` is the subscription's internal session.
  */
-export function brokerOfShare(
-  { image, nodeId }: ShareMemberDeps,
+export function sharedSubscriptionBroker(
+  { image, nodeId }: SharedSubscriptionMemberDeps,
   client: StoredClient | undefined,
 ): BrokerId {
   const broker =
@@ -35,17 +39,21 @@ export function brokerOfShare(
   return broker?.fenced === false ? broker.id : nodeId;
 }
 
-export class ShareMember {
+export class SharedSubscriptionMember {
   options: StoredSubscription;
-  readonly #owner: DeliveriesOwner;
-  readonly #deps: ShareMemberDeps;
-  #stream: MessageStream<Tags> | undefined;
+  readonly #owner: MqttDeliveriesOwner;
+  readonly #deps: SharedSubscriptionMemberDeps;
+  #stream: MessageStream<DeliveryTags> | undefined;
   readonly #finished: number[] = [];
   #isJoined = false;
   #hasLeft = false;
   #trouble = 'its broker does not answer';
 
-  constructor(options: StoredSubscription, owner: DeliveriesOwner, deps: ShareMemberDeps) {
+  constructor(
+    options: StoredSubscription,
+    owner: MqttDeliveriesOwner,
+    deps: SharedSubscriptionMemberDeps,
+  ) {
     this.options = options;
     this.#owner = owner;
     this.#deps = deps;
@@ -76,7 +84,7 @@ export class ShareMember {
     for (let attempt = 0; !this.#hasLeft; attempt++) {
       try {
         const share = await coordinators.call(clientId, 'read', { clientId });
-        if (!this.#hasLeft) await this.#join(brokerOfShare(this.#deps, share?.client));
+        if (!this.#hasLeft) await this.#join(sharedSubscriptionBroker(this.#deps, share?.client));
       } catch (error) {
         this.#trouble = messageOf(error);
       }
@@ -92,7 +100,7 @@ export class ShareMember {
   #join(broker: BrokerId): Promise<void> {
     const { caller, receiveMaximum, inbox } = this.#owner;
     const { joinShare, nodeId, timers } = this.#deps;
-    const finish = (stream: MessageStream<Tags>, tag: number): void => {
+    const finish = (stream: MessageStream<DeliveryTags>, tag: number): void => {
       if (this.#stream === stream && this.#finished.push(tag) === 1)
         timers.soon(() => this.#report());
     };

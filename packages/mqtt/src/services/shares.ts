@@ -9,19 +9,24 @@ import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, StreamEvents } from '@relevo/base/ports';
 import { isSameConnection } from '@relevo/coordination/mqtt/session-shard';
 import { parseSubscription } from '@relevo/domain/mqtt-names';
-import type { LoggedMessage, ShareHead, Tagged, Tags } from '@relevo/node/peers/calls/mqtt';
-import { CLUSTER } from '@relevo/services/core/access';
-import type { Connections } from './connections.ts';
-import type { Receiver } from './deliveries.ts';
-import type { Session, SessionDeps } from './session.ts';
-import { brokerOfShare } from './share-member.ts';
+import type {
+  StoredMqttMessage,
+  SharedSubscriptionHead,
+  TaggedMessages,
+  DeliveryTags,
+} from '@relevo/node/peers/calls/mqtt';
+import { INTERNAL_CALLER } from '@relevo/services/core/access';
+import type { MqttConnectionRegistry } from './connections.ts';
+import type { MessageReceiver } from './deliveries.ts';
+import type { MqttSession, MqttSessionDeps } from './session.ts';
+import { sharedSubscriptionBroker } from './share-member.ts';
 
 /** Limit for the unacknowledged messages of one shared subscription. */
 const IN_FLIGHT_MAX = 10_000;
 const MEMBER_BYTES = 1024 * 1024;
 
-export interface SharesDeps extends SessionDeps {
-  readonly connections: Connections;
+export interface SharedSubscriptionsDeps extends MqttSessionDeps {
+  readonly connections: MqttConnectionRegistry;
   readonly expirySeconds: number;
   readonly memberInFlightMax: number;
 }
@@ -30,32 +35,36 @@ interface Item {
   readonly tag: number;
   /** The message's packet id in the internal MQTT session that feeds the shared subscription; 0 for QoS 0. */
   readonly packetId: number;
-  readonly message: LoggedMessage;
+  readonly message: StoredMqttMessage;
 }
 
-interface Member extends ShareHead {
-  readonly stream: MessageStream<Tagged>;
+interface Member extends SharedSubscriptionHead {
+  readonly stream: MessageStream<TaggedMessages>;
   /**
    * The messages that this member has been given and has not acknowledged, by the sequence number
    * (tag) that the shared subscription gave them.
    */
   readonly held: Map<number, Item>;
-  readonly unsent: Tagged[number][];
+  readonly unsent: TaggedMessages[number][];
   bytes: number;
 }
 
-export class Shares {
-  readonly #deps: SharesDeps;
-  readonly #running = new Map<string, Share>();
+export class SharedSubscriptions {
+  readonly #deps: SharedSubscriptionsDeps;
+  readonly #running = new Map<string, SharedSubscription>();
 
-  constructor(deps: SharesDeps) {
+  constructor(deps: SharedSubscriptionsDeps) {
     this.#deps = deps;
   }
 
-  serve(head: ShareHead, stream: MessageStream<Tagged>): StreamEvents<Tags> {
+  serve(
+    head: SharedSubscriptionHead,
+    stream: MessageStream<TaggedMessages>,
+  ): StreamEvents<DeliveryTags> {
     const { name } = head;
     const share =
-      this.#running.get(name) ?? new Share(name, this.#deps, () => this.#running.delete(name));
+      this.#running.get(name) ??
+      new SharedSubscription(name, this.#deps, () => this.#running.delete(name));
     this.#running.set(name, share);
     return share.add({ ...head, stream, held: new Map(), unsent: [], bytes: 0 });
   }
@@ -71,18 +80,18 @@ export class Shares {
   }
 }
 
-class Share implements Receiver {
-  readonly #deps: SharesDeps;
+class SharedSubscription implements MessageReceiver {
+  readonly #deps: SharedSubscriptionsDeps;
   readonly #onEnded: () => void;
   /** The members of the shared subscription, in round-robin order: the next in turn comes first. */
   readonly #members = new Set<Member>();
   /** The messages that wait until a member of the shared subscription has room, oldest first. */
   #waiting: Item[] = [];
   #lastTag = 0;
-  #session: Session | undefined;
+  #session: MqttSession | undefined;
   #state: 'opening' | 'serving' | 'ended' = 'opening';
 
-  constructor(name: string, deps: SharesDeps, onEnded: () => void) {
+  constructor(name: string, deps: SharedSubscriptionsDeps, onEnded: () => void) {
     this.#deps = deps;
     this.#onEnded = onEnded;
     this.#open(name).catch((error: unknown) => this.end('unavailable', messageOf(error)));
@@ -92,10 +101,10 @@ class Share implements Receiver {
     return this.#state === 'serving' && this.#waiting.length === 0;
   }
 
-  add(member: Member): StreamEvents<Tags> {
+  add(member: Member): StreamEvents<DeliveryTags> {
     this.#members.add(member);
     if (this.#state === 'serving') member.stream.send([]);
-    this.#handOut();
+    this.#distribute();
     return {
       onMessage: (tags) => {
         for (const item of tags.flatMap((tag) => member.held.get(tag) ?? [])) {
@@ -103,7 +112,7 @@ class Share implements Receiver {
           member.bytes -= item.message.size;
           this.#finish(item);
         }
-        this.#handOut();
+        this.#distribute();
       },
       onEnd: () => this.#remove(member),
     };
@@ -118,7 +127,7 @@ class Share implements Receiver {
 
   deliver({ message, packetId }: Omit<Item, 'tag'>): boolean {
     this.#waiting.push({ message, packetId, tag: ++this.#lastTag });
-    this.#handOut();
+    this.#distribute();
     return true;
   }
 
@@ -140,7 +149,7 @@ class Share implements Receiver {
     // has, discard the subscription's stored offsets, so that the new subscriber gets no old
     // messages.
     const subscribed = await Promise.all(coordinators.callEach('isSubscribed', { filter: name }));
-    const session = await connections.open(CLUSTER, {
+    const session = await connections.open(INTERNAL_CALLER, {
       clientId: name,
       version: '5',
       cleanStart: !subscribed.includes(true),
@@ -150,7 +159,7 @@ class Share implements Receiver {
       // since it was read above. Otherwise `cleanStart` could discard offsets that are now in use.
       mayReplace: (previous) =>
         isSameConnection(previous.connection, before?.client.connection) &&
-        brokerOfShare(this.#deps, previous) === nodeId,
+        sharedSubscriptionBroker(this.#deps, previous) === nodeId,
     });
     this.#session = session;
     session.start(this);
@@ -161,7 +170,7 @@ class Share implements Receiver {
         if (this.#state === 'ended') return;
         this.#state = 'serving';
         for (const { stream } of this.#members) stream.send([]);
-        this.#handOut();
+        this.#distribute();
       },
     );
   }
@@ -171,10 +180,10 @@ class Share implements Receiver {
     const again = [...member.held.values()].filter(({ packetId }) => packetId !== 0);
     member.held.clear();
     this.#waiting = [...again, ...this.#waiting].toSorted((a, b) => a.tag - b.tag);
-    this.#handOut();
+    this.#distribute();
   }
 
-  #handOut(): void {
+  #distribute(): void {
     if (this.#state !== 'serving') return;
     if (this.#members.size === 0) return this.end('unavailable', 'its last member left');
     while (this.#waiting[0] !== undefined && this.#assign(this.#waiting[0])) this.#waiting.shift();

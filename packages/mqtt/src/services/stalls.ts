@@ -11,7 +11,7 @@ const STALL_MS = 1_000;
  */
 const BACKLOG_MS = 1_000;
 
-export class Stalls {
+export class ProcessStallDetector {
   readonly #deps: Pick<Ports, 'clock' | 'timers'>;
   #timer: TimerHandle | undefined;
   #awakeMs = 0;

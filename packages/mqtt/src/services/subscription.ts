@@ -1,6 +1,6 @@
 /** The interfaces through which partition readers pass messages to MQTT sessions. */
 import type { StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
-import type { LoggedMessage } from '@relevo/node/peers/calls/mqtt';
+import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
 import type { Partition } from './mapped-logs.ts';
 
 export interface Subscription {
@@ -13,14 +13,14 @@ export interface Subscription {
   options: StoredSubscription;
 }
 
-/** An MQTT session, as seen by the partition reader (`Feed`). These methods must not call back into that reader. */
+/** An MQTT session, as seen by the partition reader (`PartitionFeed`). These methods must not call back into that reader. */
 export interface Subscriber {
   readonly subscriptions: ReadonlyMap<string, Subscription>;
   /**
    * Offers a message, once for each matching subscription. If it returns false, offer the message
    * again when `wants` is true.
    */
-  offer(message: LoggedMessage, subscription: Subscription): boolean;
+  offer(message: StoredMqttMessage, subscription: Subscription): boolean;
   wants(partition: string, offset: number): boolean;
   /** Reports that `count` records were deleted before the subscriber had read them. */
   missed(partition: Partition, count: number): void;

@@ -1,18 +1,18 @@
 /**
- * Checks, adds and removes the subscriptions of an MQTT session. `Inbox` serves the ordinary ones,
- * and a `ShareMember` serves each shared one.
+ * Checks, adds and removes the subscriptions of an MQTT session. `SessionInbox` serves the ordinary ones,
+ * and a `SharedSubscriptionMember` serves each shared one.
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ReportSizes, StateBudgets } from '@relevo/base/state-budgets';
 import type { SessionState, StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
 import { parseSubscription } from '@relevo/domain/mqtt-names';
 import type { Qos } from '@relevo/node/peers/calls/mqtt';
-import type { Access } from '@relevo/services/core/access';
-import { asksForStatus } from './broker-status.ts';
-import type { DeliveriesDeps, DeliveriesOwner } from './deliveries.ts';
+import type { AccessControl } from '@relevo/services/core/access';
+import { isSysFilter } from './broker-status.ts';
+import type { MqttDeliveriesDeps, MqttDeliveriesOwner } from './deliveries.ts';
 import type { SubscribeRequest } from './device.ts';
-import { ShareMember } from './share-member.ts';
-import type { ShareMemberDeps } from './share-member.ts';
+import { SharedSubscriptionMember } from './share-member.ts';
+import type { SharedSubscriptionMemberDeps } from './share-member.ts';
 
 export const SUBSCRIPTIONS_MAX = 10_000;
 const FILTERS_LENGTH_MAX = 1_000_000;
@@ -22,20 +22,20 @@ const [SUBSCRIPTION_BYTES, LEVEL_BYTES] = [500, 200];
 /** The size limit of a SUBSCRIBE packet. It fits all topic filters that a session may have, in UTF-8. */
 export const SUBSCRIBE_BYTES_MAX: number = 3 * FILTERS_LENGTH_MAX + 4 * SUBSCRIPTIONS_MAX;
 
-export interface SubscriptionsDeps extends DeliveriesDeps, ShareMemberDeps {
+export interface SessionSubscriptionsDeps extends MqttDeliveriesDeps, SharedSubscriptionMemberDeps {
   readonly stateBudgets: StateBudgets;
-  readonly access: Access;
+  readonly access: AccessControl;
 }
 
-export const isShared = (filter: string): boolean => filter.startsWith('$share/');
+export const isSharedSubscription = (filter: string): boolean => filter.startsWith('$share/');
 
-export class Subscriptions {
-  readonly #owner: DeliveriesOwner;
-  readonly #deps: SubscriptionsDeps;
+export class SessionSubscriptions {
+  readonly #owner: MqttDeliveriesOwner;
+  readonly #deps: SessionSubscriptionsDeps;
   readonly #reportSizes: ReportSizes;
-  #members: readonly ShareMember[] = [];
+  #members: readonly SharedSubscriptionMember[] = [];
 
-  constructor(owner: DeliveriesOwner, deps: SubscriptionsDeps) {
+  constructor(owner: MqttDeliveriesOwner, deps: SessionSubscriptionsDeps) {
     this.#owner = owner;
     this.#deps = deps;
     this.#reportSizes = deps.stateBudgets.reporter();
@@ -53,21 +53,21 @@ export class Subscriptions {
   }
 
   async resume({ subscriptions: all, progress }: SessionState): Promise<void> {
-    const subscriptions = all.filter(({ filter }) => !isShared(filter));
+    const subscriptions = all.filter(({ filter }) => !isSharedSubscription(filter));
     const ends = await this.#deps.logs.ends(this.#topicsOf(subscriptions));
     this.#owner.inbox.resume({ subscriptions, progress }, ends);
     for (const options of all)
-      if (isShared(options.filter) && !this.#refusal(options)) this.#join(options);
+      if (isSharedSubscription(options.filter) && !this.#refusal(options)) this.#join(options);
     this.#measure(this.#filters());
   }
 
   async add(requests: readonly SubscribeRequest[]): Promise<(Qos | ApiError)[]> {
     const outcomes = this.#admit(requests);
     const admitted = outcomes.flatMap((outcome) => (outcome instanceof ApiError ? [] : [outcome]));
-    const shared = admitted.filter(({ filter }) => isShared(filter));
+    const shared = admitted.filter(({ filter }) => isSharedSubscription(filter));
     await Promise.all(shared.map((request) => this.#join({ ...request, from: {} }).untilJoined()));
-    const own = admitted.filter(({ filter }) => !isShared(filter));
-    const status = own.some(asksForStatus) ? await this.#deps.status.current() : [];
+    const own = admitted.filter(({ filter }) => !isSharedSubscription(filter));
+    const status = own.some(isSysFilter) ? await this.#deps.status.current() : [];
     const [{ logs }, topics] = [this.#deps, this.#topicsOf(own)];
     const ends = await logs.ends(topics);
     this.#owner.inbox.subscribe(own, { ...(await logs.hiddenEnds(topics)), ...ends }, status);
@@ -126,21 +126,21 @@ export class Subscriptions {
       if (!filters.has(filter)) {
         const isFull =
           filters.size === SUBSCRIPTIONS_MAX || length + filter.length > FILTERS_LENGTH_MAX;
-        if (isFull || (isShared(filter) && ++shared > SHARED_MAX)) {
+        if (isFull || (isSharedSubscription(filter) && ++shared > SHARED_MAX)) {
           const message = `a session can have ${SUBSCRIPTIONS_MAX} subscriptions (${SHARED_MAX} shared) with ${FILTERS_LENGTH_MAX} characters in all: use wildcards`;
           return (tooMany ??= new ApiError('POLICY_VIOLATION', message));
         }
         addedBytes += bytesOf(filter);
         const noRoom =
-          budgets.refusal('mqtt_subscriptions', addedBytes) ??
-          budgets.growthRefusal('mqtt_sessions');
+          budgets.whyNoRoom('mqtt_subscriptions', addedBytes) ??
+          budgets.whyNoRoomToGrow('mqtt_sessions');
         if (noRoom !== undefined) return (tooMany ??= new ApiError('POLICY_VIOLATION', noRoom));
         filters.add(filter);
         length += filter.length;
       }
       // A shared subscription is granted at most QoS 1, because a half-finished QoS 2 exchange
       // cannot move to another member.
-      return isShared(filter) && qos === 2 ? { ...request, qos: 1 } : request;
+      return isSharedSubscription(filter) && qos === 2 ? { ...request, qos: 1 } : request;
     });
     this.#measure(filters);
     return outcomes;
@@ -155,15 +155,15 @@ export class Subscriptions {
     return ofGroup ?? rights.subscribeRefusal(caller, filter, mapping.targetsOf(filter));
   }
 
-  #join(options: StoredSubscription): ShareMember {
+  #join(options: StoredSubscription): SharedSubscriptionMember {
     const known = this.#memberOf(options.filter);
-    const member = known ?? new ShareMember(options, this.#owner, this.#deps);
+    const member = known ?? new SharedSubscriptionMember(options, this.#owner, this.#deps);
     member.options = options;
     if (known === undefined) this.#members = [...this.#members, member];
     return member;
   }
 
-  #memberOf(filter: string): ShareMember | undefined {
+  #memberOf(filter: string): SharedSubscriptionMember | undefined {
     return this.#members.find(({ options }) => options.filter === filter);
   }
 

@@ -2,22 +2,22 @@
  * The active controller's RPC service for tiered storage, restore points and restores. See
  * packages/archive/README.md.
  */
-import { Catalog, unreadablePoint } from '@relevo/archive/catalog';
-import type { Head, PointSummary } from '@relevo/archive/catalog';
-import { listFolders, planRelease } from '@relevo/archive/folders';
-import { CLUSTERS } from '@relevo/archive/keys';
-import { bytesOf } from '@relevo/archive/manifest';
-import { isLost, unavailable } from '@relevo/archive/objects';
-import { verifyStep } from '@relevo/archive/verification';
+import { RestorePointCatalog, unreadablePointSummary } from '@relevo/archive/catalog';
+import type { RestorePointHead, RestorePointSummary } from '@relevo/archive/catalog';
+import { listFolders, planFolderRelease } from '@relevo/archive/folders';
+import { CLUSTERS_FOLDER } from '@relevo/archive/keys';
+import { totalEntryBytes } from '@relevo/archive/manifest';
+import { isMissingOrDamaged, storeUnavailableError } from '@relevo/archive/objects';
+import { verifyRestorePointStep } from '@relevo/archive/verification';
 import { checkedUuid } from '@relevo/base/checked-ids';
-import { overDistance } from '@relevo/base/distance';
+import { withConnectLatency } from '@relevo/base/distance';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { uuid } from '@relevo/base/ids';
-import { limitedLogger } from '@relevo/base/limited-logger';
+import { rateLimitedLogger } from '@relevo/base/limited-logger';
 import { StoreError } from '@relevo/base/object-store';
 import { route } from '@relevo/base/ports';
 import type { Method, Route } from '@relevo/base/ports';
-import { remoteOnlyRefusal } from '@relevo/controller/archive/archive-commands';
+import { remoteOnlyError } from '@relevo/controller/archive/archive-commands';
 import { isTiered } from '@relevo/controller/archive/tiering';
 import { topicSettings } from '@relevo/controller/settings/topic-config';
 import {
@@ -25,21 +25,21 @@ import {
   ArchiveControllerService as methods,
 } from '@relevo/rpc/gen/cluster/archive';
 import type { BrokerUploads } from '@relevo/rpc/gen/cluster/archive';
-import type { Component } from '../component.ts';
+import type { NodeComponent } from '../component.ts';
 import type { ArchiveControllerDeps, ArchiveDeps } from './archive-deps.ts';
-import { ArchiveKeeper } from './archive-keeper.ts';
-import { diskHolds } from './disk-holds.ts';
-import { lastWholePoint } from './partial-points.ts';
+import { BackupManager } from './archive-keeper.ts';
+import { diskErasureBlockers } from './disk-holds.ts';
+import { lastCompletePoint } from './partial-points.ts';
 import { remoteOnlyRecords } from './reset-plan.ts';
 import type { RemoteOnlyRecords } from './reset-plan.ts';
 import { restoreCluster, restoreTopic } from './restores.ts';
 import {
-  LATEST,
-  findPoint,
-  imageAt,
-  notFound,
+  LATEST_POINT,
+  findRestorePoint,
+  imageAtRestorePoint,
+  pointNotFoundError,
   pinnedTopicIds,
-  pointsWith,
+  restorePointsWithTopic,
 } from './stored-points.ts';
 
 const DESCRIBE_MS = 1500;
@@ -48,27 +48,31 @@ type Methods = typeof methods;
 type RequestOf<Name extends keyof Methods> = ReturnType<Methods[Name]['request']['decode']>;
 type AnswerOf<Name extends keyof Methods> = ReturnType<Methods[Name]['response']['decode']>;
 
-export class ArchiveController implements Component {
+export class ArchiveController implements NodeComponent {
   readonly name = 'archive controller';
   readonly #deps: ArchiveDeps;
-  readonly #keeper: ArchiveKeeper;
+  readonly #backups: BackupManager;
 
   constructor(deps: ArchiveControllerDeps) {
-    this.#deps = { ...deps, logger: limitedLogger(deps), catalog: new Catalog(deps.objects) };
-    this.#keeper = new ArchiveKeeper(this.#deps);
+    this.#deps = {
+      ...deps,
+      logger: rateLimitedLogger(deps),
+      catalog: new RestorePointCatalog(deps.objects),
+    };
+    this.#backups = new BackupManager(this.#deps);
   }
 
   start(): void {
-    this.#keeper.start();
+    this.#backups.start();
   }
 
   stop(): void {
-    this.#keeper.stop();
+    this.#backups.stop();
   }
 
   routes(): Route[] {
     const deps = this.#deps;
-    const keeper = this.#keeper;
+    const keeper = this.#backups;
     const { controller, image, catalog, objects } = deps;
     return [
       route(methods.commitPointers, async (request) => {
@@ -96,10 +100,10 @@ export class ArchiveController implements Component {
         this.#verify(request, generation),
       ),
       this.#withStore(methods.restoreCluster, (request) =>
-        keeper.turns.run(() => restoreCluster(deps, request)),
+        keeper.mutex.run(() => restoreCluster(deps, request)),
       ),
       this.#withStore(methods.restoreTopicAt, (request) =>
-        keeper.turns.run(() => restoreTopic(deps, request)),
+        keeper.mutex.run(() => restoreTopic(deps, request)),
       ),
       this.#withStore(methods.eraseTopic, ({ topic }, generation) =>
         this.#erase(topic, generation),
@@ -109,7 +113,7 @@ export class ArchiveController implements Component {
         const { losses, isStoreLost } = await this.#planReset(generation);
         const loss =
           losses.find(({ startOffset, endOffset }) => endOffset > startOffset) ?? losses[0];
-        if (loss !== undefined && !acceptLoss) throw remoteOnlyRefusal(loss.topic);
+        if (loss !== undefined && !acceptLoss) throw remoteOnlyError(loss.topic);
         return keeper.reset(acceptLoss || isStoreLost);
       }),
       this.#withStore(methods.listFolders, async (_, generation) => ({
@@ -128,7 +132,7 @@ export class ArchiveController implements Component {
     return route(method, async (request) => {
       await this.#deps.controller.confirmed();
       return handle(request).catch((error: unknown) => {
-        throw error instanceof StoreError ? unavailable(error.message) : error;
+        throw error instanceof StoreError ? storeUnavailableError(error.message) : error;
       });
     });
   }
@@ -139,7 +143,7 @@ export class ArchiveController implements Component {
   ): Route {
     return this.#serve(method, async (request) => {
       if (this.#deps.objects.location !== '')
-        return handle(request, (await this.#keeper.open()).generation);
+        return handle(request, (await this.#backups.open()).generation);
       const message =
         'this cluster has no store: set archive.store to s3://BUCKET/PREFIX, azure://CONTAINER/PREFIX or a shared directory, on all nodes';
       throw new ApiError('INVALID_CONFIG', message);
@@ -151,29 +155,32 @@ export class ArchiveController implements Component {
     generation: string,
   ): Promise<AnswerOf<'verifyPoint'>> {
     const deps = this.#deps;
-    const { health, last } = this.#keeper;
-    const whole = point === LATEST ? lastWholePoint(deps) : undefined;
-    if (point === LATEST && last && !whole) throw notFound('this cluster has only partial points');
+    const { health, last } = this.#backups;
+    const whole = point === LATEST_POINT ? lastCompletePoint(deps) : undefined;
+    if (point === LATEST_POINT && last && !whole)
+      throw pointNotFoundError('this cluster has only partial points');
     const id = whole?.id ?? point;
-    let head: Head;
+    let head: RestorePointHead;
     try {
-      head = await findPoint(deps, id);
+      head = await findRestorePoint(deps, id);
     } catch (error) {
-      if (!isLost(error)) throw error;
+      if (!isMissingOrDamaged(error)) throw error;
       await health.noteDamaged(id, []);
       return {
-        point: unreadablePoint(id),
+        point: unreadablePointSummary(id),
         cursor: '',
         checkedBytes: 0,
         problems: [error.message],
       };
     }
-    const step = await verifyStep(deps.objects, head, cursor, () => imageAt(deps, head));
+    const step = await verifyRestorePointStep(deps.objects, head, cursor, () =>
+      imageAtRestorePoint(deps, head),
+    );
     if (cursor === '') health.recheck(id);
     if (step.problems.length > 0) {
       // Throw if the restore point has expired during the check: its missing objects are then not
       // damage.
-      await findPoint(deps, head.point.id);
+      await findRestorePoint(deps, head.point.id);
       if (head.point.generation === generation) await health.noteDamaged(id, step.damaged);
     }
     return { ...step, point: head.point };
@@ -188,7 +195,7 @@ export class ArchiveController implements Component {
   async #planReset(
     generation: string,
   ): Promise<{ losses: RemoteOnlyRecords[]; isStoreLost: boolean }> {
-    const isStoreLost = (await this.#deps.objects.find(CLUSTERS + generation)) === undefined;
+    const isStoreLost = (await this.#deps.objects.find(CLUSTERS_FOLDER + generation)) === undefined;
     return { losses: await remoteOnlyRecords(this.#deps, isStoreLost), isStoreLost };
   }
 
@@ -198,14 +205,14 @@ export class ArchiveController implements Component {
   ): Promise<AnswerOf<'releaseFolder'>> {
     const { objects, catalog, clock, logger } = this.#deps;
     await catalog.checkRegistered(generation);
-    const plan = await planRelease(objects, request.generation, {
+    const plan = await planFolderRelease(objects, request.generation, {
       generation,
       nowMs: clock.wallMs(),
     });
     if (request.validateOnly) return plan;
     await catalog.markReleased(request.generation, plan.folder?.clusterId ?? '');
     logger.info('released the folder of another cluster', { generation: request.generation });
-    const { problem } = await this.#keeper.collect();
+    const { problem } = await this.#backups.collect();
     return {
       ...plan,
       warnings: plan.warnings.concat(problem ? `some objects stay: ${problem}` : []),
@@ -215,10 +222,10 @@ export class ArchiveController implements Component {
   /**
    * Returns the ids of the purged topics that had this name, and the restore points that hold them.
    */
-  async #purged(name: string): Promise<{ ids: string[]; points: PointSummary[] }> {
+  async #purged(name: string): Promise<{ ids: string[]; points: RestorePointSummary[] }> {
     const ids = new Set<string>();
-    const points: PointSummary[] = [];
-    for await (const { head, topicId, isErased } of pointsWith(this.#deps, name, {
+    const points: RestorePointSummary[] = [];
+    for await (const { head, topicId, isErased } of restorePointsWithTopic(this.#deps, name, {
       skipsDamaged: true,
     })) {
       if (this.#deps.image().storedTopics.has(uuid(topicId))) continue;
@@ -235,18 +242,18 @@ export class ArchiveController implements Component {
   async #erase(
     name: string,
     generation: string,
-  ): Promise<{ points: PointSummary[]; warnings: string[] }> {
+  ): Promise<{ points: RestorePointSummary[]; warnings: string[] }> {
     const { catalog, image } = this.#deps;
     // Wait until no backup is in progress, because it could still include the topic to be erased.
-    const { ids, points } = await this.#keeper.turns.run(() => this.#purged(name));
+    const { ids, points } = await this.#backups.mutex.run(() => this.#purged(name));
     // Also search expired restore points whose objects are kept (pinned) because a restore has used
     // them.
     for (const topicId of await pinnedTopicIds(this.#deps, name))
       if (!ids.includes(topicId) && !image().storedTopics.has(uuid(topicId))) ids.push(topicId);
     for (const topicId of ids) await catalog.markErased(generation, topicId);
-    const { keepsErased, problem, erasureFailure } = await this.#keeper.collect(ids);
+    const { keepsErased, problem, erasureFailure } = await this.#backups.collect(ids);
     if (erasureFailure !== undefined)
-      throw unavailable(
+      throw storeUnavailableError(
         `"${name}" is erased only in part, so repeat this later: ${erasureFailure}`,
       );
     const { restoredFrom = '' } = image().archive ?? {};
@@ -267,7 +274,7 @@ export class ArchiveController implements Component {
     const { objects, settings, topicDefaults, brokerCalls, clock } = this.#deps;
     const image = this.#deps.image();
     const { archive } = image;
-    const { health, lastWhole } = this.#keeper;
+    const { health, lastComplete: lastWhole } = this.#backups;
     const problems: string[] = [];
     const sums = new Map<string, { localBytes: number; uploadLagBytes: number }>();
     const deadlineMs = settings.current['erasure.deadline.ms'];
@@ -277,7 +284,12 @@ export class ArchiveController implements Component {
     );
     const asked = brokers.map(async ({ id }) => {
       const uploads = await brokerCalls
-        .call(id, ArchiveBrokerService.describeUploads, {}, overDistance(this.#deps, DESCRIBE_MS))
+        .call(
+          id,
+          ArchiveBrokerService.describeUploads,
+          {},
+          withConnectLatency(this.#deps, DESCRIBE_MS),
+        )
         .catch((error: unknown) => ({ topics: [], damage: [], problems: [messageOf(error)] }));
       if ('erasureHolds' in uploads) answers.set(id, uploads);
       if (archive === undefined) return;
@@ -300,7 +312,7 @@ export class ArchiveController implements Component {
         uploadLagBytes: 0,
         ...sums.get(topic.id),
         isTiered: isTiered(image, topic, topicSettings(topic.config, topicDefaults)),
-        remoteBytes: bytesOf(pointers),
+        remoteBytes: totalEntryBytes(pointers),
         partitions: topic.partitions.length,
         restoringPartitions: pointers.filter(({ seed }) => seed !== undefined).length,
         retentionPausedUntilMs: pausedUntilMs > clock.wallMs() ? pausedUntilMs : 0,
@@ -308,7 +320,11 @@ export class ArchiveController implements Component {
     });
     return {
       store: objects.location,
-      problems: [...this.#keeper.problems, ...problems, ...diskHolds(image, deadlineMs, answers)],
+      problems: [
+        ...this.#backups.problems,
+        ...problems,
+        ...diskErasureBlockers(image, deadlineMs, answers),
+      ],
       topics,
       generation: archive?.generation ?? '',
       restoredFrom: archive?.restoredFrom ?? '',

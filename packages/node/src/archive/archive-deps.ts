@@ -1,7 +1,7 @@
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
-import type { Catalog } from '@relevo/archive/catalog';
-import type { Objects } from '@relevo/archive/objects';
-import type { DistanceDeps } from '@relevo/base/distance';
+import type { RestorePointCatalog } from '@relevo/archive/catalog';
+import type { ArchiveObjects } from '@relevo/archive/objects';
+import type { ConnectLatencyDeps } from '@relevo/base/distance';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type { NodeSettings } from '../config/node-settings.ts';
@@ -11,7 +11,7 @@ import type { BrokerCalls } from '../peers/broker-calls.ts';
 
 export interface ArchiveControllerDeps
   extends
-    DistanceDeps,
+    ConnectLatencyDeps,
     Pick<
       NodeDeps,
       'clock' | 'timers' | 'random' | 'logger' | 'metrics' | 'crc32c' | 'codecs' | 'archiveCipher'
@@ -22,9 +22,9 @@ export interface ArchiveControllerDeps
   readonly image: () => ClusterImage;
   readonly settings: NodeSettings;
   readonly topicDefaults: TopicSettings;
-  readonly objects: Objects;
+  readonly objects: ArchiveObjects;
 }
 
 export interface ArchiveDeps extends ArchiveControllerDeps {
-  readonly catalog: Catalog;
+  readonly catalog: RestorePointCatalog;
 }

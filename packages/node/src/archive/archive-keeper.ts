@@ -2,14 +2,18 @@
  * The active controller's regular work in the object store: it makes restore points, lets them
  * expire, and collects garbage.
  */
-import { isWhole, orderOf, unreadablePoint } from '@relevo/archive/catalog';
-import type { Head, PointSummary } from '@relevo/archive/catalog';
+import {
+  isCompletePoint,
+  restorePointSortKey,
+  unreadablePointSummary,
+} from '@relevo/archive/catalog';
+import type { RestorePointHead, RestorePointSummary } from '@relevo/archive/catalog';
 import { collectGarbage } from '@relevo/archive/collection';
-import type { Collected } from '@relevo/archive/collection';
+import type { GarbageCollectionResult } from '@relevo/archive/collection';
 import { pointsFolder, randomHex } from '@relevo/archive/keys';
-import { unavailable, unlessLost } from '@relevo/archive/objects';
+import { storeUnavailableError, undefinedIfLost } from '@relevo/archive/objects';
 import { defined } from '@relevo/base/assert';
-import { overDistance } from '@relevo/base/distance';
+import { withConnectLatency } from '@relevo/base/distance';
 import { ApiError } from '@relevo/base/errors';
 import { uuid } from '@relevo/base/ids';
 import { StoreError } from '@relevo/base/object-store';
@@ -19,22 +23,22 @@ import { sleep } from '@relevo/base/sleep';
 import {
   ARCHIVE_LEVEL,
   METADATA_VERSION,
-  hasStoreUpkeep,
+  supportsStoreUpkeep,
   levelOf,
 } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { ArchiveChange, PointChange } from '@relevo/controller/parts/archive';
-import { expiredPoints } from '@relevo/controller/archive/point-expiry';
+import { expiredRestorePoints } from '@relevo/controller/archive/point-expiry';
 import type { ArchiveDeps } from './archive-deps.ts';
 import { ArchiveTasks, ageOf } from './archive-tasks.ts';
-import type { Task } from './archive-tasks.ts';
-import { makePoint } from './make-point.ts';
-import type { PointWish } from './make-point.ts';
-import { lastWholePoint, partialWarnings } from './partial-points.ts';
-import { PointAges } from './point-ages.ts';
-import { PointRequests } from './point-requests.ts';
-import { StoreHealth } from './store-health.ts';
-import { StoreHolds } from './store-holds.ts';
+import type { ArchiveTask } from './archive-tasks.ts';
+import { makeRestorePoint } from './make-point.ts';
+import type { RestorePointRequest } from './make-point.ts';
+import { lastCompletePoint, partialPointWarnings } from './partial-points.ts';
+import { RestorePointAges } from './point-ages.ts';
+import { RestorePointQueue } from './point-requests.ts';
+import { ObjectStoreHealth } from './store-health.ts';
+import { StoreErasureBlockers } from './store-holds.ts';
 
 const TICK_MS = 100;
 /** How long the controller keeps trying to make a backup that a user has requested. */
@@ -45,20 +49,20 @@ const EXPIRED_PER_TURN = 20;
 /** If backups have been failing for this long, the next may omit the newest records of leaderless partitions. */
 const PARTIAL_AFTER_MS = 10_000;
 
-export class ArchiveKeeper {
+export class BackupManager {
   /**
    * A mutex for backups, restores and the start of a garbage collection in the object store. A
    * backup or restore would fail if a garbage collection started while it was running.
    */
-  readonly turns: Semaphore = new Semaphore(1);
-  readonly health: StoreHealth;
+  readonly mutex: Semaphore = new Semaphore(1);
+  readonly health: ObjectStoreHealth;
   readonly #deps: ArchiveDeps;
   readonly #collections = new Semaphore(1);
-  readonly #requests = new PointRequests(this.turns, (allowPartial) =>
-    this.#point({ isRequested: true, allowPartial }),
+  readonly #requests = new RestorePointQueue(this.mutex, (allowPartial) =>
+    this.#makeRestorePoint({ isRequested: true, allowPartial }),
   );
-  readonly #ages: PointAges;
-  readonly #holds: StoreHolds;
+  readonly #ages: RestorePointAges;
+  readonly #holds: StoreErasureBlockers;
   readonly #tasks: ArchiveTasks;
   /**
    * The object store's error for each expired restore point that it refused to delete, by the
@@ -71,8 +75,8 @@ export class ArchiveKeeper {
    * undefined, so that a new controller adds the latest point again, in case its predecessor
    * crashed before that.
    */
-  #published: PointSummary | undefined;
-  /** The `orderOf` that point. */
+  #published: RestorePointSummary | undefined;
+  /** The `restorePointSortKey` that point. */
   #publishedOrderMs = 0;
   /**
    * The wall-clock time at which this node became responsible for making periodic restore points;
@@ -88,20 +92,21 @@ export class ArchiveKeeper {
   constructor(deps: ArchiveDeps) {
     this.#deps = deps;
     const { metrics, image, controller } = deps;
-    this.health = new StoreHealth(deps);
-    this.#ages = new PointAges(deps);
-    this.#holds = new StoreHolds(deps, this.#ages);
-    const tasks: Task[] = [
+    this.health = new ObjectStoreHealth(deps);
+    this.#ages = new RestorePointAges(deps);
+    this.#holds = new StoreErasureBlockers(deps, this.#ages);
+    const tasks: ArchiveTask[] = [
       { what: 'reach the store', isDue: () => !image().archive, run: () => this.open() },
       {
         what: 'make a restore point',
         isDue: () => this.#isPointDue,
-        run: () => this.turns.run(() => this.#point({ isRequested: false, allowPartial: true })),
+        run: () =>
+          this.mutex.run(() => this.#makeRestorePoint({ isRequested: false, allowPartial: true })),
       },
       {
         what: 'update the list of restore points',
         isDue: () => this.#expired().length > 0 || this.#unpublished !== undefined,
-        run: () => this.turns.run(() => this.#updateList()),
+        run: () => this.mutex.run(() => this.#updateList()),
       },
       { what: 'collect garbage', isDue: () => this.#isRoundDue, run: () => this.collect() },
     ];
@@ -132,7 +137,7 @@ export class ArchiveKeeper {
       'relevo_backup_last_point_age_seconds',
       'The age of the last restore point, while regular ones are expected.',
       () =>
-        this.#expectedMs && ageOf(this.#deps, this.lastWhole?.timeMs ?? this.#expectedMs) / 1000,
+        this.#expectedMs && ageOf(this.#deps, this.lastComplete?.timeMs ?? this.#expectedMs) / 1000,
     );
   }
 
@@ -140,8 +145,8 @@ export class ArchiveKeeper {
     return [...this.#deps.image().points.values()].at(-1);
   }
 
-  get lastWhole(): PointChange | undefined {
-    return lastWholePoint(this.#deps);
+  get lastComplete(): PointChange | undefined {
+    return lastCompletePoint(this.#deps);
   }
 
   get problems(): string[] {
@@ -149,7 +154,7 @@ export class ArchiveKeeper {
       ...this.#tasks.problems,
       ...this.health.problems,
       ...this.#holds.problems,
-      ...(this.#published && this.last?.isPartial ? partialWarnings(this.#published) : []),
+      ...(this.#published && this.last?.isPartial ? partialPointWarnings(this.#published) : []),
       ...(this.#keptFor ? [`the last collection has left garbage: ${this.#keptFor}`] : []),
       ...[...this.#undeletable.values()]
         .slice(0, 1)
@@ -169,12 +174,12 @@ export class ArchiveKeeper {
   /** Gives the cluster its folder in the object store, unless it has one. */
   async open(): Promise<ArchiveChange> {
     const { image } = this.#deps;
-    return image().archive ?? this.turns.run(async () => image().archive ?? this.#newGeneration());
+    return image().archive ?? this.mutex.run(async () => image().archive ?? this.#newGeneration());
   }
 
   reset(dropsRemoteParts: boolean): Promise<ArchiveChange> {
     const { image, catalog } = this.#deps;
-    return this.turns.run(async () => {
+    return this.mutex.run(async () => {
       const { archive: former, clusterId = '' } = image();
       const next = await this.#newGeneration(dropsRemoteParts);
       // Make sure that the object store's catalog lists the folder that the cluster used before
@@ -185,7 +190,7 @@ export class ArchiveKeeper {
     });
   }
 
-  async requestPoint(allowPartial: boolean): Promise<Head> {
+  async requestPoint(allowPartial: boolean): Promise<RestorePointHead> {
     const { clock, timers } = this.#deps;
     for (const endMs = clock.monotonicMs() + REQUEST_MS; ;) {
       try {
@@ -193,7 +198,7 @@ export class ArchiveKeeper {
       } catch (error) {
         if (!(error instanceof ApiError) || error.code !== 'ARCHIVE_UNAVAILABLE') throw error;
         if (clock.monotonicMs() > endMs)
-          throw unavailable(`no restore point was made: ${error.message}`);
+          throw storeUnavailableError(`no restore point was made: ${error.message}`);
       }
       await sleep(timers, REQUEST_RETRY_MS);
     }
@@ -203,10 +208,10 @@ export class ArchiveKeeper {
    * Runs a round of garbage collection, which deletes unreferenced objects from the object store.
    * `erased` lists topics whose records must be removed at once. See `collectGarbage`.
    */
-  collect(erased?: readonly string[]): Promise<Collected> {
+  collect(erased?: readonly string[]): Promise<GarbageCollectionResult> {
     const { logger } = this.#deps;
     return this.#collections.run(async () => {
-      const { image, strays } = await this.turns.run(() => this.#beginRound(erased !== undefined));
+      const { image, strays } = await this.mutex.run(() => this.#beginRound(erased !== undefined));
       const roots = {
         ...defined(image.archive, 'the archive of a round'),
         pointers: [...image.pointers.values()].flatMap((ofTopic) => [...ofTopic.values()]),
@@ -214,7 +219,7 @@ export class ArchiveKeeper {
         strays,
         purged: image.deletedTopics,
         hasTopic: (topicId: string): boolean => image.storedTopics.has(uuid(topicId)),
-        erasesInPlace: !hasStoreUpkeep(image),
+        erasesInPlace: !supportsStoreUpkeep(image),
       };
       const collected = await collectGarbage(this.#deps, roots, erased).catch((error: unknown) => {
         this.#isSwept = false;
@@ -223,7 +228,7 @@ export class ArchiveKeeper {
       this.#isSwept = true;
       this.#undeletable.clear();
       this.#keptFor = collected.problem;
-      this.#holds.outdate();
+      this.#holds.invalidate();
       logger.info('collected garbage in the store', {
         round: roots.round,
         deleted: collected.deleted,
@@ -244,7 +249,7 @@ export class ArchiveKeeper {
     this.#expectedMs = isExpected ? (this.#expectedMs ?? clock.wallMs()) : undefined;
     if (!isOn) {
       this.health.forget();
-      this.#holds.outdate();
+      this.#holds.invalidate();
       this.#failingSinceMs = undefined;
     }
     this.#tasks.review(isOn);
@@ -278,9 +283,11 @@ export class ArchiveKeeper {
   #expired(): PointChange[] {
     const { expiry, settings } = this.#deps;
     const points = this.#ages.points();
-    return expiredPoints(points, expiry.nowMs(), settings.current['backup.retention.ms']).filter(
-      ({ id }) => !this.#undeletable.has(id),
-    );
+    return expiredRestorePoints(
+      points,
+      expiry.nowMs(),
+      settings.current['backup.retention.ms'],
+    ).filter(({ id }) => !this.#undeletable.has(id));
   }
 
   async #newGeneration(dropsRemoteParts = false): Promise<ArchiveChange> {
@@ -321,22 +328,26 @@ export class ArchiveKeeper {
     return archive;
   }
 
-  /** Call it within `turns`. */
-  async #point(wish: PointWish): Promise<Head> {
+  /** Call it within `mutex`. */
+  async #makeRestorePoint(wish: RestorePointRequest): Promise<RestorePointHead> {
     const nowMs = this.#deps.clock.monotonicMs();
     const failingMs = nowMs - (this.#failingSinceMs ?? nowMs);
     const allowPartial =
       wish.allowPartial &&
-      hasStoreUpkeep(this.#deps.image()) &&
-      failingMs >= overDistance(this.#deps, PARTIAL_AFTER_MS);
+      supportsStoreUpkeep(this.#deps.image()) &&
+      failingMs >= withConnectLatency(this.#deps, PARTIAL_AFTER_MS);
     try {
       await this.#checked();
       await this.#publishLast();
-      const head = await makePoint(this.#deps, { ...wish, allowPartial }, this.#publishedOrderMs);
-      if (isWhole(head)) this.#failingSinceMs = undefined;
+      const head = await makeRestorePoint(
+        this.#deps,
+        { ...wish, allowPartial },
+        this.#publishedOrderMs,
+      );
+      if (isCompletePoint(head)) this.#failingSinceMs = undefined;
       await this.#deps.catalog.publish(head);
       this.#published = head.point;
-      this.#publishedOrderMs = orderOf(head);
+      this.#publishedOrderMs = restorePointSortKey(head);
       return head;
     } catch (error) {
       this.#failingSinceMs ??= nowMs;
@@ -350,10 +361,10 @@ export class ArchiveKeeper {
     const last = this.#unpublished;
     if (last === undefined) return;
     // If the previous backup is damaged, skip it: throwing would prevent all further backups.
-    const head = await unlessLost(catalog.headAt(last.head));
+    const head = await undefinedIfLost(catalog.headAt(last.head));
     if (head !== undefined) await catalog.publishOnce(head);
-    this.#published = head?.point ?? unreadablePoint(last.id);
-    this.#publishedOrderMs = head ? orderOf(head) : last.timeMs;
+    this.#published = head?.point ?? unreadablePointSummary(last.id);
+    this.#publishedOrderMs = head ? restorePointSortKey(head) : last.timeMs;
   }
 
   /**
@@ -367,7 +378,7 @@ export class ArchiveKeeper {
     const scope = await this.#checked();
     await this.#publishLast();
     for (const point of this.#expired().slice(0, EXPIRED_PER_TURN)) {
-      if (!(await this.#withdraw(scope.generation, point.id))) continue;
+      if (!(await this.#unpublish(scope.generation, point.id))) continue;
       await controller.execute({
         kind: 'changeArchive',
         scope,
@@ -377,9 +388,9 @@ export class ArchiveKeeper {
   }
 
   /** Unpublishes a restore point. Returns false if the object store refuses, for example due to an object lock. */
-  async #withdraw(generation: string, id: string): Promise<boolean> {
+  async #unpublish(generation: string, id: string): Promise<boolean> {
     try {
-      await this.#deps.catalog.withdraw(generation, id);
+      await this.#deps.catalog.unpublish(generation, id);
       return true;
     } catch (error) {
       if (!(error instanceof StoreError) || error.code !== 'REFUSED') throw error;
@@ -393,10 +404,12 @@ export class ArchiveKeeper {
    * metadata. Retrying a failed collection keeps the number: an upload that began two rounds ago is
    * refused, so frequent increments would keep slow uploads from ever succeeding.
    */
-  async #beginRound(isForced: boolean): Promise<{ image: ClusterImage; strays: Head[] }> {
+  async #beginRound(
+    isForced: boolean,
+  ): Promise<{ image: ClusterImage; strays: RestorePointHead[] }> {
     const { controller, clock, image } = this.#deps;
     const scope = await this.#checked();
-    const strays = await this.#strays(scope.generation);
+    const strays = await this.#orphanedPoints(scope.generation);
     const next =
       isForced || this.#isRoundOver ? { round: scope.round + 1, roundMs: clock.wallMs() } : {};
     await controller.execute({ kind: 'changeArchive', scope, record: { ...scope, ...next } });
@@ -408,26 +421,26 @@ export class ArchiveKeeper {
    * the cluster's metadata. They were made by a second cluster that was started from a copy of the
    * disks, or before the disks were rolled back. Such points are kept until they expire.
    */
-  async #strays(generation: string): Promise<Head[]> {
+  async #orphanedPoints(generation: string): Promise<RestorePointHead[]> {
     const { objects, catalog, controller, image, settings } = this.#deps;
     const { 'backup.retention.ms': retentionMs, 'archive.gc.interval.ms': roundMs } =
       settings.current;
     const ids = await objects.names(pointsFolder(generation));
     await controller.confirmed();
     const { points } = image();
-    const strays: Head[] = [];
+    const strays: RestorePointHead[] = [];
     for (const id of ids.filter((one) => !points.has(one))) {
-      const head = await unlessLost(catalog.published(generation, id));
+      const head = await undefinedIfLost(catalog.published(generation, id));
       if (head === undefined) continue;
       const ageMs = ageOf(this.#deps, head.point.timeMs);
       if (ageMs < roundMs) {
-        throw unavailable(
+        throw storeUnavailableError(
           `another cluster has put the point ${id} into the folder ${generation}, so nothing is deleted there: stop ` +
             'the one that was started from a copy of the disks, or run "relevo backup reset" on it',
         );
       }
       const isKept = ageMs < retentionMs || this.#deps.expiry.pause() !== undefined;
-      if (isKept || !(await this.#withdraw(generation, id))) strays.push(head);
+      if (isKept || !(await this.#unpublish(generation, id))) strays.push(head);
     }
     return strays;
   }

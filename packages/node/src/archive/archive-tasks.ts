@@ -1,11 +1,11 @@
 /** Schedules the controller's periodic object store tasks, such as backups, with a backoff after failures. */
-import { failureOf } from '@relevo/archive/objects';
+import { expectedErrorMessage } from '@relevo/archive/objects';
 import type { Ports } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 
 const RETRY = { initialMs: 200, maxMs: 30_000 };
 
-export interface Task {
+export interface ArchiveTask {
   /** What the task does, worded to follow "could not" in an error message. */
   readonly what: string;
   readonly isDue: () => boolean;
@@ -15,10 +15,10 @@ export interface Task {
 }
 
 export class ArchiveTasks {
-  readonly #tasks: readonly Task[];
+  readonly #tasks: readonly ArchiveTask[];
   readonly #deps: Pick<Ports, 'clock' | 'random' | 'logger'>;
 
-  constructor(tasks: readonly Task[], deps: Pick<Ports, 'clock' | 'random' | 'logger'>) {
+  constructor(tasks: readonly ArchiveTask[], deps: Pick<Ports, 'clock' | 'random' | 'logger'>) {
     this.#tasks = tasks;
     this.#deps = deps;
   }
@@ -39,14 +39,14 @@ export class ArchiveTasks {
     }
   }
 
-  async #run(task: Task): Promise<void> {
+  async #run(task: ArchiveTask): Promise<void> {
     const { clock, random, logger } = this.#deps;
     task.isRunning = true;
     try {
       await task.run();
       task.failure = undefined;
     } catch (error) {
-      const message = failureOf(error);
+      const message = expectedErrorMessage(error);
       const count = (task.failure?.count ?? 0) + 1;
       task.failure = {
         count,

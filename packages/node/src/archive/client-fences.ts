@@ -3,7 +3,7 @@
  * must be fenced. This file appends records that fence them to the backups of `__consumer_offsets`
  * and `__transaction_state`, so the coordinators load those records before they serve any client.
  */
-import { inParallel, isLost } from '@relevo/archive/objects';
+import { inParallel, isMissingOrDamaged } from '@relevo/archive/objects';
 import type { ObjectBuilder } from '@relevo/archive/objects';
 import { addBlock } from '@relevo/archive/range-writer';
 import { leaderEpoch, offset, uuid } from '@relevo/base/ids';
@@ -16,14 +16,14 @@ import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import { groupSettingsOf } from '../config/group-config.ts';
-import { ImageCatalog } from '../coordinators/image-catalog.ts';
+import { ImageTopicCatalog } from '../coordinators/image-catalog.ts';
 import type { ArchiveDeps } from './archive-deps.ts';
-import { committingIn, replayBackup } from './stored-points.ts';
+import { committingProducersIn, replayBackup } from './stored-points.ts';
 
 /** The records that fence old clients after a restore are written in batches of about this size. */
 const BATCH_BYTES = 256 * 1024;
 
-export interface Fences {
+export interface FencingRecords {
   /** The records that fence old group members and producers, by the coordinator log to append them to. */
   readonly records: ReadonlyMap<PartitionBackup, readonly CoordinatorRecord[]>;
   /** The ids of producers whose transaction was committing. Undefined if the transaction log's backup is damaged. */
@@ -32,11 +32,11 @@ export interface Fences {
 }
 
 /** Builds the records that fence a backup's group members and producers. `source` is the backup's metadata. */
-export async function fencesFor(
+export async function buildFencingRecords(
   deps: ArchiveDeps,
   source: ClusterImage,
   backups: readonly PartitionBackup[],
-): Promise<Fences> {
+): Promise<FencingRecords> {
   const wallMs = deps.clock.wallMs();
   const records = new Map<PartitionBackup, CoordinatorRecord[]>();
   const warnings: string[] = [];
@@ -49,11 +49,11 @@ export async function fencesFor(
         const table = new TransactionTable();
         await replayBackup(deps, backup, table);
         records.set(backup, fenceProducers(table, wallMs));
-        committed = committed?.concat(committingIn(table));
+        committed = committed?.concat(committingProducersIn(table));
       } else if (topic.name === GROUPS_TOPIC) {
         const groups = new RestoredGroups(
           groupSettingsOf(deps.settings.current),
-          new ImageCatalog(() => source),
+          new ImageTopicCatalog(() => source),
         );
         await replayBackup(deps, backup, groups);
         records.set(backup, [...groups.fenceMembers(wallMs)]);
@@ -61,7 +61,7 @@ export async function fencesFor(
     } catch (error) {
       // If this partition's backup is damaged, only warn, so that the other partitions can still be
       // restored.
-      if (!isLost(error)) throw error;
+      if (!isMissingOrDamaged(error)) throw error;
       if (topic.name === TRANSACTIONS_TOPIC) committed = undefined;
       warnings.push(
         `the clients of ${topic.name}-${backup.partition} are not fenced, so stop them before you repair this: ${error.message}`,
@@ -72,7 +72,7 @@ export async function fencesFor(
 }
 
 /** Returns a partition's backup with `records` appended. Their bytes go into `object`, which the caller uploads. */
-export function withRecords(
+export function backupWithRecords(
   { clock, crc32c }: ArchiveDeps,
   backup: PartitionBackup,
   records: readonly CoordinatorRecord[],

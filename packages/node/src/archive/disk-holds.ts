@@ -4,7 +4,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { BrokerUploads } from '@relevo/rpc/gen/cluster/archive';
 
 /** Lists why brokers may keep deleted records beyond `erasure.deadline.ms`. `answers` has their status reports. */
-export function diskHolds(
+export function diskErasureBlockers(
   image: ClusterImage,
   deadlineMs: number,
   answers: ReadonlyMap<number, BrokerUploads>,

@@ -3,14 +3,14 @@
  * are uploaded again. Other ranges are reported until they are readable again, or their records are
  * deleted.
  */
-import { inParallel, unavailable } from '@relevo/archive/objects';
-import { firstDamage, readBack } from '@relevo/archive/read-back';
-import type { CheckedSpan, Span } from '@relevo/archive/read-back';
+import { inParallel, storeUnavailableError } from '@relevo/archive/objects';
+import { firstDamage, verifyUploadedRange } from '@relevo/archive/read-back';
+import type { VerifiedSpan, OffsetSpan } from '@relevo/archive/read-back';
 import { messageOf } from '@relevo/base/errors';
 import { NO_BROKER, uuid } from '@relevo/base/ids';
 import { storedPartition } from '@relevo/controller/metadata/partition-image';
 import { hasRemotePart, pointerOf } from '@relevo/controller/parts/archive';
-import { labelOf } from '@relevo/controller/metadata/topic-image';
+import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import { ArchiveBrokerService } from '@relevo/rpc/gen/cluster/archive';
 import type { DamagedSpan, Extent } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ArchiveDeps } from './archive-deps.ts';
@@ -23,7 +23,7 @@ const REPAIRS_AT_ONCE = 4;
 /** The wait before unreadable ranges in the object store are read again, per range: 30 s if there are three. */
 const RECHECK_MS = 10_000;
 
-export class KnownDamage {
+export class DamagedRanges {
   /** The damaged offset ranges. The array is replaced on each change, so that `!==` detects changes. */
   spans: readonly DamagedSpan[];
   readonly #deps: ArchiveDeps;
@@ -42,7 +42,7 @@ export class KnownDamage {
     return needed.slice(0, PROBLEMS_MAX).map((span) => {
       const { partition, startOffset, endOffset, problem, isLost } = span;
       const stored = storedTopics.get(uuid(span.topicId));
-      const topic = stored ? labelOf(stored) : span.topicId;
+      const topic = stored ? topicLabelOf(stored) : span.topicId;
       if (!isLost) return `${topic}-${partition} is being repaired from the disks: ${problem}`;
       return (
         `offsets ${startOffset} to ${endOffset - 1} of ${topic}-${partition} have no intact copy: ${problem}. To give up these ` +
@@ -71,7 +71,7 @@ export class KnownDamage {
   }
 
   /** Has leaders upload damaged offset ranges again. A range that no disk has is reread, in case it is intact again. */
-  async settle(): Promise<void> {
+  async repairAll(): Promise<void> {
     const { catalog, clock } = this.#deps;
     await catalog.checkRegistered(this.#generation);
     const failures: unknown[] = [];
@@ -110,11 +110,11 @@ export class KnownDamage {
     const { brokerCalls, image } = this.#deps;
     const { leader = NO_BROKER } =
       storedPartition(image(), uuid(span.topicId), span.partition) ?? {};
-    if (leader === NO_BROKER) throw unavailable('a damaged partition has no leader');
+    if (leader === NO_BROKER) throw storeUnavailableError('a damaged partition has no leader');
     const { localLogStartOffset } = await brokerCalls
       .call(leader, ArchiveBrokerService.repairUploads, span, REPAIR_MS)
       .catch((error: unknown) => {
-        throw unavailable(`broker ${leader}: ${messageOf(error)}`);
+        throw storeUnavailableError(`broker ${leader}: ${messageOf(error)}`);
       });
     return localLogStartOffset;
   }
@@ -144,18 +144,19 @@ export class KnownDamage {
 async function lostPartOf(
   { objects }: ArchiveDeps,
   manifest: Extent | undefined,
-  span: Span & { readonly limit: number },
-): Promise<CheckedSpan | undefined> {
+  span: OffsetSpan & { readonly limit: number },
+): Promise<VerifiedSpan | undefined> {
   const first = await firstDamage({ objects }, manifest, span);
   if (first === undefined) return undefined;
   let { endOffset } = span;
   if (!(await firstDamage({ objects }, manifest, { startOffset: endOffset - 1, endOffset }))) {
     let last = first;
-    for await (const next of readBack({ objects }, manifest, span)) if (next.problem) last = next;
+    for await (const next of verifyUploadedRange({ objects }, manifest, span))
+      if (next.problem) last = next;
     return { ...first, endOffset: last.endOffset };
   }
   const rest = { startOffset: endOffset, endOffset: span.limit };
-  for await (const next of readBack({ objects }, manifest, rest)) {
+  for await (const next of verifyUploadedRange({ objects }, manifest, rest)) {
     if (next.problem === '') break;
     ({ endOffset } = next);
   }
@@ -168,5 +169,5 @@ const touches = (one: DamagedSpan, other: DamagedSpan): boolean =>
   one.startOffset <= other.endOffset &&
   other.startOffset <= one.endOffset;
 
-const covers = (one: Span, other: Span): boolean =>
+const covers = (one: OffsetSpan, other: OffsetSpan): boolean =>
   one.startOffset <= other.startOffset && other.endOffset <= one.endOffset;

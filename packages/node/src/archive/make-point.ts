@@ -7,12 +7,12 @@
  * Because all partitions are captured at the same instant, a restore can complete the transactions
  * that were committing, and abort the others. A deposed controller fails at the last step.
  */
-import type { Head } from '@relevo/archive/catalog';
-import { metadataFolder, newPointId, uniqueKey } from '@relevo/archive/keys';
-import { bytesOf } from '@relevo/archive/manifest';
-import { ObjectBuilder, unavailable } from '@relevo/archive/objects';
+import type { RestorePointHead } from '@relevo/archive/catalog';
+import { metadataFolder, newRestorePointId, uniqueObjectKey } from '@relevo/archive/keys';
+import { totalEntryBytes } from '@relevo/archive/manifest';
+import { ObjectBuilder, storeUnavailableError } from '@relevo/archive/objects';
 import { defined } from '@relevo/base/assert';
-import { overDistance } from '@relevo/base/distance';
+import { withConnectLatency } from '@relevo/base/distance';
 import { messageOf } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
@@ -30,8 +30,8 @@ import {
 import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import { encodeSnapshot } from '../metadata/record-codec.ts';
 import type { ArchiveDeps } from './archive-deps.ts';
-import { stalePartitions } from './partial-points.ts';
-import { limitsInEffect } from './retention-limits.ts';
+import { stalePartitionBackups } from './partial-points.ts';
+import { currentRetentionLimits } from './retention-limits.ts';
 
 const PREPARE_MS = 30_000;
 const HOLD_MS = 1000;
@@ -41,7 +41,7 @@ const HOLD_MS = 1000;
  */
 const UPLOAD_MS = 600_000;
 
-export interface PointWish {
+export interface RestorePointRequest {
   readonly isRequested: boolean;
   /** Whether the restore point may lack the newest records of partitions that have no working leader. */
   readonly allowPartial: boolean;
@@ -56,26 +56,26 @@ interface Cut {
 /**
  * Makes a restore point (a backup of the cluster), and records it in the metadata log. Returns its
  * description, which the caller must add to the object store's catalog. `afterMs` is the
- * `orderOf` the point before.
+ * `restorePointSortKey` the point before.
  */
-export async function makePoint(
+export async function makeRestorePoint(
   deps: ArchiveDeps,
-  { isRequested, allowPartial }: PointWish,
+  { isRequested, allowPartial }: RestorePointRequest,
   afterMs: number,
-): Promise<Head> {
+): Promise<RestorePointHead> {
   const { clock, random, crc32c, objects, controller, archiveCipher: cipher } = deps;
   const scope = defined(deps.image().archive, 'the archive of a point');
-  const retentionLimits = await limitsInEffect(deps);
-  const id = newPointId(await settledWallMs(clock), random);
+  const retentionLimits = await currentRetentionLimits(deps);
+  const id = newRestorePointId(await settledWallMs(clock), random);
   const { image, timeMs, uploads } = await cut(deps, id, allowPartial);
   const lists = uploads.flatMap(({ partitions }) => partitions ?? []);
   const stale = allowPartial
-    ? await stalePartitions(deps, image, lists)
+    ? await stalePartitionBackups(deps, image, lists)
     : new Map<string, PartitionBackup>();
 
   const { generation } = scope;
   const object = new ObjectBuilder(
-    uniqueKey(metadataFolder(generation) + id, scope, random),
+    uniqueObjectKey(metadataFolder(generation) + id, scope, random),
     crc32c,
   );
   const mirrors = cipher === undefined ? redactedMirrors(image) : image.mirrors;
@@ -85,7 +85,7 @@ export async function makePoint(
   const names = new Map(all.map((topic) => [topic.id, topic.name]));
   if (stale.size > 0)
     lists.push(object.add(PartitionBackupsCodec.encode({ partitions: [...stale.values()] })));
-  const head: Head = {
+  const head: RestorePointHead = {
     point: {
       id,
       timeMs,
@@ -96,8 +96,8 @@ export async function makePoint(
       topics: topics.length,
       partitions: topics.reduce((sum, { partitions }) => sum + partitions.length, 0),
       bytes: [...stale.values()].reduce(
-        (sum, one) => sum + one.manifestBytes + bytesOf(one.tail),
-        bytesOf(uploads),
+        (sum, one) => sum + one.manifestBytes + totalEntryBytes(one.tail),
+        totalEntryBytes(uploads),
       ),
       stalePartitions: [...stale.keys()],
     },
@@ -138,9 +138,9 @@ async function cut(deps: ArchiveDeps, pointId: string, allowPartial: boolean): P
     Promise.all(
       brokers.map((id) =>
         brokerCalls
-          .call(id, method, step, overDistance(deps, deadlineMs))
+          .call(id, method, step, withConnectLatency(deps, deadlineMs))
           .catch((error: unknown) => {
-            throw unavailable(`broker ${id}: ${messageOf(error)}`);
+            throw storeUnavailableError(`broker ${id}: ${messageOf(error)}`);
           }),
       ),
     );
@@ -151,11 +151,12 @@ async function cut(deps: ArchiveDeps, pointId: string, allowPartial: boolean): P
     const image = current();
     // Give up if a partition's leader has changed since the backup began. Each broker backs up the
     // partitions that it leads, so this partition might be backed up twice or not at all.
-    if (!hasSameLeaders(before, image)) throw unavailable('leaders have changed meanwhile');
+    if (!hasSameLeaders(before, image))
+      throw storeUnavailableError('leaders have changed meanwhile');
     // Give up if a topic was deleted since the backup began. The backup would contain its records
     // but not its name, so a later request to erase the topic's records would not find them.
     if (image.topicsById.size < before.topicsById.size)
-      throw unavailable('a topic was deleted meanwhile');
+      throw storeUnavailableError('a topic was deleted meanwhile');
     return { image, timeMs, uploads: await askAll(methods.uploadPoint, UPLOAD_MS) };
   } catch (error) {
     // Cancel the backup on all brokers. If that fails, they unfreeze their high watermarks by
@@ -170,7 +171,7 @@ function leadersOf({ topicsById }: ClusterImage, allowPartial: boolean): BrokerI
   for (const { name, partitions } of topicsById.values()) {
     for (const [number, { leader }] of partitions.entries()) {
       if (leader !== NO_BROKER) leaders.add(leader);
-      else if (!allowPartial) throw unavailable(`${name}-${number} has no leader`);
+      else if (!allowPartial) throw storeUnavailableError(`${name}-${number} has no leader`);
     }
   }
   return [...leaders];

@@ -3,13 +3,13 @@
  * older backups. Such a "partial" restore point is inconsistent, so it is used only if chosen by
  * id.
  */
-import { partitionsOf } from '@relevo/archive/backups';
-import type { PointSummary } from '@relevo/archive/catalog';
-import { unlessLost } from '@relevo/archive/objects';
+import { partitionBackupsOf } from '@relevo/archive/backups';
+import type { RestorePointSummary } from '@relevo/archive/catalog';
+import { undefinedIfLost } from '@relevo/archive/objects';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import type { PointChange } from '@relevo/controller/parts/archive';
-import { listsRewound, rewindsOf } from '@relevo/controller/mirrors/rewinds';
+import { manifestListsRewound, rewindsOf } from '@relevo/controller/mirrors/rewinds';
 import { isCompacted, topicSettings } from '@relevo/controller/settings/topic-config';
 import { partitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent, PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
@@ -18,7 +18,7 @@ import type { ArchiveDeps } from './archive-deps.ts';
 const NAMED_MAX = 10;
 
 /** Finds an older backup of each partition that no broker has uploaded for the current restore point. */
-export async function stalePartitions(
+export async function stalePartitionBackups(
   deps: ArchiveDeps,
   image: ClusterImage,
   lists: readonly Extent[],
@@ -26,7 +26,7 @@ export async function stalePartitions(
   const { objects, catalog } = deps;
   const byId = async (partitions: readonly Extent[]): Promise<Map<string, PartitionBackup>> =>
     new Map(
-      (await partitionsOf(objects, { partitions })).map((one) => [
+      (await partitionBackupsOf(objects, { partitions })).map((one) => [
         `${one.topicId}-${one.partition}`,
         one,
       ]),
@@ -34,7 +34,8 @@ export async function stalePartitions(
   const uploaded = await byId(lists);
   const last = [...image.points.values()].at(-1);
   const earlier =
-    last && (await unlessLost(catalog.headAt(last.head).then((head) => byId(head.partitions))));
+    last &&
+    (await undefinedIfLost(catalog.headAt(last.head).then((head) => byId(head.partitions))));
   const stale = new Map<string, PartitionBackup>();
   for (const topic of image.topicsById.values()) {
     for (const partition of topic.partitions.keys()) {
@@ -68,7 +69,7 @@ function uploadsOf(
   const empty = partitionBackup({ topicId: topic.id, partition, manifestEpoch: -1 });
   const pointer = pointerOf(image, topic.id, partition);
   const { manifest, startOffset, endOffset, lastEpoch, bytes, isTiered } = pointer;
-  if (manifest === undefined || listsRewound(pointer)) return empty;
+  if (manifest === undefined || manifestListsRewound(pointer)) return empty;
   return {
     ...empty,
     manifest,
@@ -82,11 +83,14 @@ function uploadsOf(
   };
 }
 
-export const lastWholePoint = ({ image }: ArchiveDeps): PointChange | undefined =>
+export const lastCompletePoint = ({ image }: ArchiveDeps): PointChange | undefined =>
   [...image().points.values()].findLast(({ isPartial }) => !isPartial);
 
 /** Returns a warning if the restore point may lack records because some partitions had no leader. */
-export function partialWarnings({ id, stalePartitions: stale }: PointSummary): string[] {
+export function partialPointWarnings({
+  id,
+  stalePartitions: stale,
+}: RestorePointSummary): string[] {
   if (stale.length === 0) return [];
   const more = stale.length > NAMED_MAX ? ` and ${stale.length - NAMED_MAX} more` : '';
   return [

@@ -5,13 +5,13 @@
 import { FutureDates, isFutureDate } from '@relevo/base/future-dates';
 import type { PointChange } from '@relevo/controller/parts/archive';
 import type { ArchiveDeps } from './archive-deps.ts';
-import type { Task } from './archive-tasks.ts';
+import type { ArchiveTask } from './archive-tasks.ts';
 
 const [SAVE_INTERVAL_MIN_MS, SAVE_INTERVAL_MAX_MS] = [1_000, 600_000];
 const SAVES_PER_RETENTION = 10;
 
-export class PointAges {
-  readonly task: Task;
+export class RestorePointAges {
+  readonly task: ArchiveTask;
   readonly #deps: ArchiveDeps;
   readonly #dates = new FutureDates<string>();
 
@@ -31,7 +31,12 @@ export class PointAges {
     const now = { wallMs: clock.wallMs(), monotonicMs: clock.monotonicMs() };
     this.#dates.keepOnly(points);
     return [...points.values()].map((point) => {
-      const countedMs = this.#dates.countedMs(point.id, point.timeMs, now, point.countedMs);
+      const countedMs = this.#dates.elapsedSinceSeenMs(
+        point.id,
+        point.timeMs,
+        now,
+        point.countedMs,
+      );
       return countedMs === 0 ? point : { ...point, countedMs: Math.floor(countedMs) };
     });
   }

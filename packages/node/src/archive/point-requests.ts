@@ -5,21 +5,21 @@
  * A request never joins a point that has begun, which may lack records that were acknowledged
  * before the request.
  */
-import type { Head } from '@relevo/archive/catalog';
+import type { RestorePointHead } from '@relevo/archive/catalog';
 import type { Semaphore } from '@relevo/base/semaphore';
 
-export class PointRequests {
+export class RestorePointQueue {
   readonly #turns: Semaphore;
-  readonly #make: (allowPartial: boolean) => Promise<Head>;
+  readonly #make: (allowPartial: boolean) => Promise<RestorePointHead>;
   /** The points that wait for their turn, by whether they may be partial. */
-  readonly #waiting = new Map<boolean, Promise<Head>>();
+  readonly #waiting = new Map<boolean, Promise<RestorePointHead>>();
 
-  constructor(turns: Semaphore, make: (allowPartial: boolean) => Promise<Head>) {
+  constructor(turns: Semaphore, make: (allowPartial: boolean) => Promise<RestorePointHead>) {
     this.#turns = turns;
     this.#make = make;
   }
 
-  next(allowPartial: boolean): Promise<Head> {
+  next(allowPartial: boolean): Promise<RestorePointHead> {
     const point =
       this.#waiting.get(allowPartial) ??
       this.#turns.run(() => {

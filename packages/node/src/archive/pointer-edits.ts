@@ -10,7 +10,7 @@ import { pointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
 import type { ArchiveDeps } from './archive-deps.ts';
 
-export function pointerEdit(
+export function archivePointerEdit(
   image: ClusterImage,
   topicId: Uuid,
   partition: number,
@@ -31,14 +31,14 @@ export function pointerEdit(
  * After a restore from backup, retention deletes nothing for `backup.restore.pause.ms`. If that
  * setting has been lowered since, this shortens each partition's remaining pause to the new value.
  */
-export async function shortenPauses(deps: ArchiveDeps): Promise<void> {
+export async function shortenRetentionPauses(deps: ArchiveDeps): Promise<void> {
   const image = deps.image();
   const pauseMs = deps.settings.current['backup.restore.pause.ms'];
   const pausedUntilMs = Math.ceil(deps.clock.wallMs()) + pauseMs;
   const proposals = [...image.pointers].flatMap(([topicId, ofTopic]) =>
     [...ofTopic]
       .filter(([, pointer]) => pointer.pausedUntilMs > pausedUntilMs)
-      .map(([partition]) => pointerEdit(image, topicId, partition, { pausedUntilMs })),
+      .map(([partition]) => archivePointerEdit(image, topicId, partition, { pausedUntilMs })),
   );
   if (proposals.length > 0) await deps.controller.execute({ kind: 'commitPointers', proposals });
 }

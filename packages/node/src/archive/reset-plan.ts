@@ -1,7 +1,7 @@
 /** Finds the records that exist only in the object store, and so would be lost by a reset of the archive. */
-import { overDistance } from '@relevo/base/distance';
+import { withConnectLatency } from '@relevo/base/distance';
 import { hasRemotePart } from '@relevo/controller/parts/archive';
-import { labelOf } from '@relevo/controller/metadata/topic-image';
+import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import { ArchiveBrokerService } from '@relevo/rpc/gen/cluster/archive';
 import type { ArchiveDeps } from './archive-deps.ts';
 
@@ -26,7 +26,7 @@ export async function remoteOnlyRecords(
   const asked = live.map(async ({ id }) => {
     // Ask the broker for its local log start offsets. If it does not answer, they stay unknown.
     const { starts } = await deps.brokerCalls
-      .call(id, ArchiveBrokerService.listLocalStarts, {}, overDistance(deps, ASK_MS))
+      .call(id, ArchiveBrokerService.listLocalStarts, {}, withConnectLatency(deps, ASK_MS))
       .catch(() => ({ starts: [] }));
     for (const { topicId, partition, offset } of starts)
       localStarts.set(`${id} ${topicId} ${partition}`, offset);
@@ -40,7 +40,7 @@ export async function remoteOnlyRecords(
       const { startOffset } = pointer;
       const endOffset = localStarts.get(`${leader} ${topic.id} ${partition}`) ?? UNKNOWN;
       if (isStoreLost && endOffset !== UNKNOWN && endOffset <= startOffset) return [];
-      return { topic: labelOf(topic), partition, startOffset, endOffset };
+      return { topic: topicLabelOf(topic), partition, startOffset, endOffset };
     }),
   );
 }

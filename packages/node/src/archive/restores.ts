@@ -2,21 +2,25 @@
  * Restores a cluster or a topic from a backup. The restored partitions refer to the backup's
  * objects in the object store, so those objects are not copied.
  */
-import { partitionsOf } from '@relevo/archive/backups';
-import { isWhole } from '@relevo/archive/catalog';
-import type { Head, PointSummary } from '@relevo/archive/catalog';
-import { metadataFolder, uniqueKey } from '@relevo/archive/keys';
-import { bytesOf } from '@relevo/archive/manifest';
-import { ObjectBuilder, unavailable } from '@relevo/archive/objects';
+import { partitionBackupsOf } from '@relevo/archive/backups';
+import { isCompletePoint } from '@relevo/archive/catalog';
+import type { RestorePointHead, RestorePointSummary } from '@relevo/archive/catalog';
+import { metadataFolder, uniqueObjectKey } from '@relevo/archive/keys';
+import { totalEntryBytes } from '@relevo/archive/manifest';
+import { ObjectBuilder, storeUnavailableError } from '@relevo/archive/objects';
 import { defined } from '@relevo/base/assert';
 import { checkedUuid } from '@relevo/base/checked-ids';
 import { ApiError } from '@relevo/base/errors';
 import { uuid, uuidFromBytes } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import { racksOf } from '@relevo/base/in-sync';
+import { distinctRacksOf } from '@relevo/base/in-sync';
 import type { Acl } from '@relevo/base/rights';
 import type { RestoreFromPoint, TopicFromPoint } from '@relevo/controller/commands';
-import { METADATA_VERSION, hasStoreUpkeep, levelOf } from '@relevo/controller/cluster/features';
+import {
+  METADATA_VERSION,
+  supportsStoreUpkeep,
+  levelOf,
+} from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { ArchiveChange, ArchivePointer } from '@relevo/controller/parts/archive';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
@@ -25,35 +29,35 @@ import type { RoleMember } from '@relevo/controller/parts/security';
 import {
   checkEmpty,
   checkNew,
-  restoredFactor,
+  restoredReplicationFactor,
   restoredRacksMax,
 } from '@relevo/controller/archive/restore-commands';
-import { factorOfTopic, liveBrokers } from '@relevo/controller/topics/topic-commands';
+import { replicationFactorOfTopic, liveBrokers } from '@relevo/controller/topics/topic-commands';
 import { timelineOf } from '@relevo/controller/metadata/topic-image';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
-import { CONTEXT_SETTING, contextSetTo } from '@relevo/domain/schema-contexts';
-import { branch } from '@relevo/domain/timeline';
+import { CONTEXT_SETTING, parseContextSetting } from '@relevo/domain/schema-contexts';
+import { branchTimeline } from '@relevo/domain/timeline';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { PartitionSeedCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { PartitionBackup, TransactionOutcomes } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ArchiveDeps } from './archive-deps.ts';
-import { fencesFor, withRecords } from './client-fences.ts';
-import type { Fences } from './client-fences.ts';
-import { partialWarnings } from './partial-points.ts';
+import { buildFencingRecords, backupWithRecords } from './client-fences.ts';
+import type { FencingRecords } from './client-fences.ts';
+import { partialPointWarnings } from './partial-points.ts';
 import {
-  keepOffsets,
-  keepRecords,
-  limitsAfterRestore,
-  limitsAt,
-  limitsInEffect,
+  preserveOffsetRetention,
+  preserveRecordRetention,
+  retentionLimitsAfterRestore,
+  retentionLimitsAtBackup,
+  currentRetentionLimits,
 } from './retention-limits.ts';
 import {
-  LATEST,
+  LATEST_POINT,
   committingProducers,
-  findPoint,
-  imageAt,
-  notFound,
-  pointsWith,
+  findRestorePoint,
+  imageAtRestorePoint,
+  pointNotFoundError,
+  restorePointsWithTopic,
 } from './stored-points.ts';
 
 /**
@@ -74,7 +78,7 @@ export interface RestoredTopic {
 }
 
 export interface RestoredCluster {
-  readonly point: PointSummary;
+  readonly point: RestorePointSummary;
   readonly topics: readonly RestoredTopic[];
   readonly users: readonly string[];
   readonly acls: readonly Acl[];
@@ -95,13 +99,13 @@ export async function restoreCluster(
     scope.restoredFrom !== '' && !request.validateOnly && request.point === scope.restoredFrom;
   if (!isRepeat) checkEmpty(image);
   const writes = !isRepeat && !request.validateOnly;
-  const head = await findPoint(deps, request.point);
+  const head = await findRestorePoint(deps, request.point);
   const { point } = head;
   if (point.generation === scope.generation) {
     const message = `the point ${point.id} is of this cluster: restore single topics, or start an empty cluster`;
     throw new ApiError('INVALID_REQUEST', message);
   }
-  const source = await imageAt(deps, head);
+  const source = await imageAtRestorePoint(deps, head);
   const level = levelOf(source.features, METADATA_VERSION);
   if (level > levelOf(image.features, METADATA_VERSION))
     throw new ApiError(
@@ -109,11 +113,11 @@ export async function restoreCluster(
       `the point ${point.id} needs metadata.version ${level}: upgrade this cluster`,
     );
   if (writes && !(await catalog.pin(scope, head, random)))
-    throw notFound(`the point ${point.id} has just expired`);
+    throw pointNotFoundError(`the point ${point.id} has just expired`);
 
-  const backups = await partitionsOf(deps.objects, head);
+  const backups = await partitionBackupsOf(deps.objects, head);
   // A dry run skips reading the coordinators' logs, which can be large.
-  const fences = await fencesFor(deps, source, writes ? backups : []);
+  const fences = await buildFencingRecords(deps, source, writes ? backups : []);
   // Tell the partition leaders which transactions were committing at the time of the backup, so
   // that they write the commit markers before serving clients. A marker written later could wrongly
   // commit records of the same producer's next transaction too.
@@ -121,15 +125,20 @@ export async function restoreCluster(
   const restore = new Restore(deps, scope, head, backups, fences);
   const isErased = await catalog.erasures(point.generation);
   const all = [...source.topicsById.values()];
-  const limits = limitsAfterRestore(await limitsInEffect(deps), image, source);
-  const kept = keepRecords(
-    limitsAt(head, source),
+  const limits = retentionLimitsAfterRestore(await currentRetentionLimits(deps), image, source);
+  const kept = preserveRecordRetention(
+    retentionLimitsAtBackup(head, source),
     all.filter(({ id }) => !isErased(id)),
     limits,
   );
-  const offsets = keepOffsets(image, source, limitsAt(head, source), limits);
+  const offsets = preserveOffsetRetention(
+    image,
+    source,
+    retentionLimitsAtBackup(head, source),
+    limits,
+  );
   const warnings = [
-    ...partialWarnings(point),
+    ...partialPointWarnings(point),
     ...fences.warnings,
     ...differences(image, source),
     ...rackWarnings(deps, all, source.brokerSettings.get(ALL_BROKERS)),
@@ -175,44 +184,45 @@ export async function restoreTopic(
   const target = { topicId: checkedUuid(request.topicId), name: request.newName };
   const isRepeat = image.topicsByName.get(target.name)?.id === target.topicId;
   if (!isRepeat) checkNew(image, target);
-  for await (const { head, topicId, isErased } of pointsWith(deps, request.topic, {
+  for await (const { head, topicId, isErased } of restorePointsWithTopic(deps, request.topic, {
     id: request.point,
   })) {
-    if (isErased || (request.point === LATEST && !isWhole(head))) continue;
-    const source = await imageAt(deps, head);
+    if (isErased || (request.point === LATEST_POINT && !isCompletePoint(head))) continue;
+    const source = await imageAtRestorePoint(deps, head);
     const topic = defined(source.topicsById.get(uuid(topicId)), 'a topic of a point');
     if (topic.internal) {
       const message = `"${topic.name}" is an internal topic: it can only be restored with its cluster`;
       throw new ApiError('INVALID_TOPIC_EXCEPTION', message);
     }
-    const context = contextSetTo(topic.config.get(CONTEXT_SETTING)) ?? '';
+    const context = parseContextSetting(topic.config.get(CONTEXT_SETTING)) ?? '';
     if (!isRepeat && request.closedContexts.includes(context)) {
       const message = `the copy keeps its schema context, which needs the right "read" on the subjects "${context}${target.name}-key" and "-value": ask an operator for it`;
       throw new ApiError('SUBJECT_AUTHORIZATION_FAILED', message);
     }
-    const backups = await partitionsOf(deps.objects, head);
+    const backups = await partitionBackupsOf(deps.objects, head);
     const statesId = source.topicsByName.get(TRANSACTIONS_TOPIC)?.id;
     const committed = await committingProducers(
       deps,
       backups.filter((one) => one.topicId === statesId),
     );
     const restore = new Restore(deps, scope, head, backups);
-    const { topics, warnings } = keepRecords(
-      limitsAt(head, source),
+    const { topics, warnings } = preserveRecordRetention(
+      retentionLimitsAtBackup(head, source),
       [topic],
-      await limitsInEffect(deps),
+      await currentRetentionLimits(deps),
     );
     const kept = defined(topics[0], 'the restored topic');
     const restored = restore.add(kept, target, { committed, timeMs: head.point.timeMs });
     for (const warning of rackWarnings(deps, [topic]))
       deps.logger.warn('a topic is restored into too few racks', { topic: target.name, warning });
     if (!isRepeat) await restore.commit();
-    return { ...restored, warnings: [...partialWarnings(head.point), ...warnings] };
+    return { ...restored, warnings: [...partialPointWarnings(head.point), ...warnings] };
   }
-  if (request.point !== LATEST && !image.points.has(request.point))
-    throw notFound('this cluster has no restore point with that id');
-  const where = request.point === LATEST ? 'any whole restore point' : `the point ${request.point}`;
-  throw notFound(`topic "${request.topic}" is not in ${where}`);
+  if (request.point !== LATEST_POINT && !image.points.has(request.point))
+    throw pointNotFoundError('this cluster has no restore point with that id');
+  const where =
+    request.point === LATEST_POINT ? 'any whole restore point' : `the point ${request.point}`;
+  throw pointNotFoundError(`topic "${request.topic}" is not in ${where}`);
 }
 
 /**
@@ -224,7 +234,7 @@ class Restore {
   readonly #scope: ArchiveChange;
   readonly #pointId: string;
   readonly #backups: ReadonlyMap<string, PartitionBackup>;
-  readonly #fences: Fences | undefined;
+  readonly #fences: FencingRecords | undefined;
   /** Whether this restore brings topics, groups and transactions all back to the same point in time. */
   readonly #isConsistent: boolean;
   readonly #seeds: ObjectBuilder;
@@ -234,9 +244,9 @@ class Restore {
   constructor(
     deps: ArchiveDeps,
     scope: ArchiveChange,
-    head: Head,
+    head: RestorePointHead,
     backups: readonly PartitionBackup[],
-    fences?: Fences,
+    fences?: FencingRecords,
   ) {
     const { random, crc32c, clock, settings } = deps;
     this.#deps = deps;
@@ -244,9 +254,9 @@ class Restore {
     this.#pointId = head.point.id;
     this.#backups = new Map(backups.map((one) => [`${one.topicId}-${one.partition}`, one]));
     this.#fences = fences;
-    this.#isConsistent = fences?.committed !== undefined && isWhole(head);
+    this.#isConsistent = fences?.committed !== undefined && isCompletePoint(head);
     this.#seeds = new ObjectBuilder(
-      uniqueKey(`${metadataFolder(scope.generation)}seeds`, scope, random),
+      uniqueObjectKey(`${metadataFolder(scope.generation)}seeds`, scope, random),
       crc32c,
     );
     this.#pausedUntilMs = clock.wallMs() + settings.current['backup.restore.pause.ms'];
@@ -260,15 +270,15 @@ class Restore {
     const backups = source.partitions.map((_, number): PartitionBackup => {
       const backup = this.#backups.get(`${source.id}-${number}`);
       if (backup === undefined)
-        throw unavailable(`the point ${this.#pointId} lacks ${source.name}-${number}`);
+        throw storeUnavailableError(`the point ${this.#pointId} lacks ${source.name}-${number}`);
       return backup;
     });
     let bytes = 0;
     const pointers = backups.map((backup): ArchivePointer => {
       const { manifest, startOffset, manifestEnd, manifestEpoch, manifestBytes } = backup;
-      bytes += manifestBytes + bytesOf(backup.tail);
+      bytes += manifestBytes + totalEntryBytes(backup.tail);
       const fences = this.#fences?.records.get(backup);
-      const fenced = fences ? withRecords(this.#deps, backup, fences, this.#seeds) : backup;
+      const fenced = fences ? backupWithRecords(this.#deps, backup, fences, this.#seeds) : backup;
       const seed = PartitionSeedCodec.encode({ backup: fenced, outcomes });
       return {
         version: 0,
@@ -282,14 +292,20 @@ class Restore {
         seed: backup.endOffset === 0 ? undefined : this.#seeds.add(seed),
       };
     });
-    const timeline = branch(timelineOf(source), uuidFromBytes(this.#deps.random.bytes(16)), {
-      ends: backups.map(({ endOffset }) => endOffset),
-      // Backups by older versions lack the last stable offset. `manifestEnd`, the offset up to
-      // which the leader had uploaded its log in the background, is a safe lower bound for it.
-      stables: backups.map(({ stableOffset, manifestEnd }) => Math.max(stableOffset, manifestEnd)),
-      committed: outcomes?.committed ?? [],
-      isConsistent: this.#isConsistent,
-    });
+    const timeline = branchTimeline(
+      timelineOf(source),
+      uuidFromBytes(this.#deps.random.bytes(16)),
+      {
+        ends: backups.map(({ endOffset }) => endOffset),
+        // Backups by older versions lack the last stable offset. `manifestEnd`, the offset up to
+        // which the leader had uploaded its log in the background, is a safe lower bound for it.
+        stables: backups.map(({ stableOffset, manifestEnd }) =>
+          Math.max(stableOffset, manifestEnd),
+        ),
+        committed: outcomes?.committed ?? [],
+        isConsistent: this.#isConsistent,
+      },
+    );
     this.#topics.push({ source, topicId, name, pointers, timeline });
     return {
       topic: name,
@@ -299,7 +315,7 @@ class Restore {
       isInternal: source.internal,
       warnings: [],
       partitions: pointers.length,
-      replicationFactor: restoredFactor(this.#deps.image(), source),
+      replicationFactor: restoredReplicationFactor(this.#deps.image(), source),
     };
   }
 
@@ -316,7 +332,9 @@ class Restore {
       cluster: source && {
         source,
         restoredFrom: this.#pointId,
-        versionBase: hasStoreUpkeep(image()) ? Math.floor(clock.wallMs()) * VERSIONS_PER_MS : 0,
+        versionBase: supportsStoreUpkeep(image())
+          ? Math.floor(clock.wallMs()) * VERSIONS_PER_MS
+          : 0,
         pausedUntilMs: this.#pausedUntilMs,
       },
       seed: Math.floor(random.float() * 2 ** 31),
@@ -339,7 +357,7 @@ const ownUsersOf = (image: ClusterImage, source: ClusterImage): Set<string> =>
 
 function differences(image: ClusterImage, source: ClusterImage): string[] {
   const thinner = [...source.topicsById.values()].filter(
-    (topic) => restoredFactor(image, topic) < factorOfTopic(topic),
+    (topic) => restoredReplicationFactor(image, topic) < replicationFactorOfTopic(topic),
   );
   const users = usersOf(source);
   const warnings = [...ownUsersOf(image, source)]
@@ -362,7 +380,7 @@ function rackWarnings(
 ): string[] {
   const image = deps.image();
   const live = liveBrokers(image).map(({ id }) => id);
-  const racks = racksOf(live, image).length;
+  const racks = distinctRacksOf(live, image).length;
   const most = restoredRacksMax(image, deps.topicDefaults);
   const cause = `the live brokers are in ${racks} rack(s)`;
   if (most > Math.max(1, racks))

@@ -3,8 +3,8 @@
  * retention than the backed-up one. Each restore point stores the defaults of its time. Where
  * today's are lower, the restore sets the old values explicitly.
  */
-import type { Head } from '@relevo/archive/catalog';
-import { unavailable } from '@relevo/archive/objects';
+import type { RestorePointHead } from '@relevo/archive/catalog';
+import { storeUnavailableError } from '@relevo/archive/objects';
 import { messageOf } from '@relevo/base/errors';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
@@ -21,7 +21,7 @@ const LIMITS = ['log.retention.ms', 'log.retention.bytes', OFFSETS_LIMIT] as con
 type Limits = ReadonlyMap<string, string>;
 
 /** Returns this node's retention settings, or those of a live broker if this node is only a controller. */
-export async function limitsInEffect({
+export async function currentRetentionLimits({
   settings,
   image,
   brokerCalls,
@@ -33,14 +33,14 @@ export async function limitsInEffect({
   const all = await brokerCalls
     .sender(OVERVIEW_SETTINGS)(id, id)
     .catch((error: unknown) => {
-      throw unavailable(`broker ${id} does not tell its settings: ${messageOf(error)}`);
+      throw storeUnavailableError(`broker ${id} does not tell its settings: ${messageOf(error)}`);
     });
   for (const { name, value } of all) if (limits.has(name)) limits.set(name, value);
   return limits;
 }
 
 /** Returns the retention settings that would apply after restoring the backed-up metadata `source`. */
-export const limitsAfterRestore = (
+export const retentionLimitsAfterRestore = (
   own: Limits,
   image: ClusterImage,
   source: ClusterImage,
@@ -56,7 +56,7 @@ export const limitsAfterRestore = (
  * Keeps restored records from expiring early. If this cluster's default retention (`now`) is lower
  * than the backed-up cluster's (`atPoint`), sets the old value on each topic that uses the default.
  */
-export function keepRecords(
+export function preserveRecordRetention(
   atPoint: Limits,
   restored: readonly LiveTopic[],
   now: Limits,
@@ -88,7 +88,7 @@ export function keepRecords(
 }
 
 /** Makes a restored cluster use the backup's `offsets.retention.minutes`, if its own default is shorter. */
-export function keepOffsets(
+export function preserveOffsetRetention(
   image: ClusterImage,
   source: ClusterImage,
   atPoint: Limits,
@@ -120,8 +120,10 @@ const ofCluster = ({ brokerSettings }: ClusterImage): ReadonlyMap<string, string
   brokerSettings.get(ALL_BROKERS) ?? new Map<string, string>();
 
 /** Returns the default retention settings at the time of a backup. Old backups have only the dynamic settings. */
-export const limitsAt = ({ retentionLimits }: Head, source: ClusterImage): Limits =>
-  new Map([...ofCluster(source), ...retentionLimits]);
+export const retentionLimitsAtBackup = (
+  { retentionLimits }: RestorePointHead,
+  source: ClusterImage,
+): Limits => new Map([...ofCluster(source), ...retentionLimits]);
 
 /** Whether the retention limit `one` is lower than `other`. A negative or missing value means unlimited. */
 const isLower = (one = '-1', other = '-1'): boolean =>

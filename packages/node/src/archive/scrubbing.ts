@@ -3,12 +3,12 @@
  * and then the last restore point. It yields after each read, so that the caller can limit the
  * rate.
  */
-import { partitionsOf } from '@relevo/archive/backups';
-import { randomHex, sparesFolder } from '@relevo/archive/keys';
+import { partitionBackupsOf } from '@relevo/archive/backups';
+import { randomHex, spareIndexPagesFolder } from '@relevo/archive/keys';
 import { extentOf } from '@relevo/archive/manifest';
-import { unlessLost } from '@relevo/archive/objects';
-import { firstDamage, problemOf, readBack } from '@relevo/archive/read-back';
-import type { CheckedSpan } from '@relevo/archive/read-back';
+import { undefinedIfLost } from '@relevo/archive/objects';
+import { firstDamage, checkExtent, verifyUploadedRange } from '@relevo/archive/read-back';
+import type { VerifiedSpan } from '@relevo/archive/read-back';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer, PointChange } from '@relevo/controller/parts/archive';
 import type {
@@ -19,13 +19,13 @@ import type {
 import type { ArchiveDeps } from './archive-deps.ts';
 
 /** The result of checking one offset range of a partition in the object store for damage. */
-export type Scrubbed = CheckedSpan & Pick<PartitionPlace, 'topicId' | 'partition'>;
+export type ScrubResult = VerifiedSpan & Pick<PartitionPlace, 'topicId' | 'partition'>;
 
 /** Checks all partitions' uploaded records for damage, ordered by topic id and partition, from `cursor` on. */
 export async function* scrubUploads(
   deps: ArchiveDeps,
   cursor: PartitionPlace,
-): AsyncGenerator<Scrubbed> {
+): AsyncGenerator<ScrubResult> {
   const { image } = deps;
   const topicIds = [...image().pointers.keys()].filter((id) => id >= cursor.topicId).sort();
   for (const topicId of topicIds) {
@@ -43,12 +43,12 @@ async function* scrubPartition(
   deps: ArchiveDeps,
   pointer: () => ArchivePointer,
   from: number,
-): AsyncGenerator<CheckedSpan> {
+): AsyncGenerator<VerifiedSpan> {
   const { manifest, startOffset, endOffset } = pointer();
   const span = { startOffset: Math.max(from, startOffset), endOffset };
   const { objects } = deps;
   const onIndex = (page: Extent): Promise<void> => keepTwoCopies(deps, page);
-  for await (const checked of readBack({ objects, onIndex }, manifest, span)) {
+  for await (const checked of verifyUploadedRange({ objects, onIndex }, manifest, span)) {
     const now = pointer();
     if (checked.endOffset <= now.startOffset) continue;
     // Confirm the damage with the partition's current manifest (its index of uploads). During a
@@ -68,37 +68,37 @@ async function keepTwoCopies(
   const bytes = await objects.onlyCopyOf(page);
   if (bytes === undefined) return;
   await objects.put({
-    key: sparesFolder(page.key, page.position) + randomHex(random, 4),
+    key: spareIndexPagesFolder(page.key, page.position) + randomHex(random, 4),
     parts: [bytes],
   });
   logger.warn('scrubbing has replaced a lost copy of an index', { object: page.key });
 }
 
 /** Returns the partition backups in a restore point, or undefined if its metadata objects are damaged. */
-export function readPoint(
+export function readPartitionBackups(
   { objects, catalog }: ArchiveDeps,
   point: PointChange,
 ): Promise<PartitionBackup[] | undefined> {
   const read = async (): Promise<PartitionBackup[]> => {
     const head = await catalog.headAt(point.head);
     await Promise.all([objects.read(head.metadata), objects.read(head.topics)]);
-    return partitionsOf(objects, head);
+    return partitionBackupsOf(objects, head);
   };
-  return unlessLost(read());
+  return undefinedIfLost(read());
 }
 
 /** Checks each partition backup's tail for damage: the newest records, which were uploaded just for that backup. */
-export async function* scrubTails(
+export async function* scrubBackupTails(
   { objects }: ArchiveDeps,
   backups: readonly PartitionBackup[],
-): AsyncGenerator<Scrubbed> {
+): AsyncGenerator<ScrubResult> {
   for (const { topicId, partition, tail } of backups) {
     for (const block of tail)
       yield {
         ...block,
         topicId,
         partition,
-        problem: await problemOf({ objects }, extentOf(block)),
+        problem: await checkExtent({ objects }, extentOf(block)),
       };
   }
 }

@@ -3,10 +3,10 @@
  * progress are saved in a periodic heartbeat object in the store, from which the next controller
  * resumes.
  */
-import { rateLimit } from '@relevo/archive/rate-limit';
-import { overDistance } from '@relevo/base/distance';
+import { createRateLimiter } from '@relevo/archive/rate-limit';
+import { withConnectLatency } from '@relevo/base/distance';
 import { uuid } from '@relevo/base/ids';
-import { hasStoreUpkeep } from '@relevo/controller/cluster/features';
+import { supportsStoreUpkeep } from '@relevo/controller/cluster/features';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import type { PointChange } from '@relevo/controller/parts/archive';
 import { ArchiveBrokerService } from '@relevo/rpc/gen/cluster/archive';
@@ -18,11 +18,11 @@ import type {
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ArchiveDeps } from './archive-deps.ts';
 import { ageOf } from './archive-tasks.ts';
-import type { Task } from './archive-tasks.ts';
-import { KnownDamage } from './known-damage.ts';
-import { pointerEdit } from './pointer-edits.ts';
-import { readPoint, scrubTails, scrubUploads } from './scrubbing.ts';
-import type { Scrubbed } from './scrubbing.ts';
+import type { ArchiveTask } from './archive-tasks.ts';
+import { DamagedRanges } from './known-damage.ts';
+import { archivePointerEdit } from './pointer-edits.ts';
+import { readPartitionBackups, scrubBackupTails, scrubUploads } from './scrubbing.ts';
+import type { ScrubResult } from './scrubbing.ts';
 
 /** A cluster writes regular heartbeats to the object store, and counts as dead after missing this many. */
 const MISSED_HEARTBEATS = 3;
@@ -38,15 +38,15 @@ const DROP_TRIES = 5;
 /** The progress and findings of the scan for damaged objects in this cluster's folder of the object store. */
 interface State {
   readonly generation: string;
-  readonly damage: KnownDamage;
+  readonly damage: DamagedRanges;
   damagedPoint: string;
   scrubBeganMs: number;
   scrubCursor: PartitionPlace | undefined;
   written?: ClusterHeartbeat;
 }
 
-export class StoreHealth {
-  readonly tasks: readonly Task[];
+export class ObjectStoreHealth {
+  readonly tasks: readonly ArchiveTask[];
   readonly #deps: ArchiveDeps;
   readonly #untilAllowed: (bytes: number) => Promise<void>;
   #loaded: State | undefined;
@@ -54,7 +54,7 @@ export class StoreHealth {
 
   constructor(deps: ArchiveDeps) {
     this.#deps = deps;
-    this.#untilAllowed = rateLimit(
+    this.#untilAllowed = createRateLimiter(
       deps,
       () => deps.settings.current['archive.scrub.bytes.per.second'],
     );
@@ -62,7 +62,7 @@ export class StoreHealth {
       what: string,
       isDue: (state: State) => boolean,
       run: (state: State) => Promise<void>,
-    ): Task => ({
+    ): ArchiveTask => ({
       what,
       isDue: () => this.#state !== undefined && isDue(this.#state),
       run: async () => this.#state && run(this.#state),
@@ -76,7 +76,7 @@ export class StoreHealth {
       task(
         'write a heartbeat',
         (state) => this.#isHeartbeatDue(state),
-        (state) => this.#beat(state),
+        (state) => this.#writeHeartbeat(state),
       ),
       task(
         'scrub the store',
@@ -93,7 +93,7 @@ export class StoreHealth {
       task(
         'repair the store',
         ({ damage }) => damage.isDue,
-        ({ damage }) => damage.settle(),
+        ({ damage }) => damage.repairAll(),
       ),
     ];
   }
@@ -152,7 +152,7 @@ export class StoreHealth {
     const last = await catalog.lastHeartbeat(generation);
     this.#loaded = this.#state ?? {
       generation,
-      damage: new KnownDamage(this.#deps, generation, last?.damage ?? []),
+      damage: new DamagedRanges(this.#deps, generation, last?.damage ?? []),
       damagedPoint: last?.damagedPoint ?? '',
       scrubBeganMs: last?.scrubBeganMs ?? clock.wallMs(),
       scrubCursor: last?.scrubCursor,
@@ -171,7 +171,7 @@ export class StoreHealth {
           id,
           ArchiveBrokerService.describeUploads,
           {},
-          overDistance(this.#deps, ASK_MS),
+          withConnectLatency(this.#deps, ASK_MS),
         ),
       ),
     );
@@ -180,7 +180,7 @@ export class StoreHealth {
   }
 
   #isHeartbeatDue({ written, damage, damagedPoint }: State): boolean {
-    if (!hasStoreUpkeep(this.#deps.image())) return false;
+    if (!supportsStoreUpkeep(this.#deps.image())) return false;
     if (written === undefined) return true;
     const hasNews =
       written.damage !== damage.spans ||
@@ -189,7 +189,7 @@ export class StoreHealth {
     return ageOf(this.#deps, written.timeMs) >= (hasNews ? HEARTBEAT_PAUSE_MS : this.#heartbeatMs);
   }
 
-  async #beat(state: State): Promise<void> {
+  async #writeHeartbeat(state: State): Promise<void> {
     const { catalog, clock, image, random } = this.#deps;
     const { generation, scrubBeganMs, scrubCursor, damagedPoint, damage } = state;
     await catalog.checkRegistered(generation);
@@ -231,14 +231,14 @@ export class StoreHealth {
       };
     }
     const point = this.#lastPoint;
-    const backups = point && (await readPoint(this.#deps, point));
+    const backups = point && (await readPartitionBackups(this.#deps, point));
     if (point && !backups) await this.noteDamaged(point.id, []);
     // Skip permanently deleted topics: their records may have been erased on purpose, which is not
     // damage.
     const live = backups?.filter(({ topicId }) =>
       this.#deps.image().storedTopics.has(uuid(topicId)),
     );
-    for await (const read of scrubTails(this.#deps, live ?? [])) {
+    for await (const read of scrubBackupTails(this.#deps, live ?? [])) {
       if (!this.#deps.image().points.has(point?.id ?? '')) break;
       if (!(await this.#scrubbed(state, read))) return;
     }
@@ -247,7 +247,7 @@ export class StoreHealth {
   }
 
   /** Records any damage that a read found, and waits for the rate limit. Returns whether to keep scanning. */
-  async #scrubbed(state: State, read: Scrubbed): Promise<boolean> {
+  async #scrubbed(state: State, read: ScrubResult): Promise<boolean> {
     if (read.problem !== '' && this.#state === state) {
       this.#deps.logger.warn('scrubbing has found damage in the store', { why: read.problem });
       await this.noteDamaged(this.#lastPoint?.id, [{ ...read, isLost: false }]);
@@ -268,7 +268,7 @@ export class StoreHealth {
       const topicId = uuid(id);
       const { isTiered } = pointerOf(image, topicId, partition);
       const dropped = isTiered ? {} : { manifest: undefined, bytes: 0 };
-      return { ...pointerEdit(image, topicId, partition, dropped), generation };
+      return { ...archivePointerEdit(image, topicId, partition, dropped), generation };
     });
     await this.#deps.controller.execute({ kind: 'commitPointers', proposals });
     return spans.filter(({ topicId, partition }) => {

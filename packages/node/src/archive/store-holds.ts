@@ -1,26 +1,26 @@
 /** Lists the reasons why deleted records may stay in the object store for longer than `erasure.deadline.ms`. */
 import { relatedFolders } from '@relevo/archive/folders';
 import { uuid } from '@relevo/base/ids';
-import { pointAgeMs } from '@relevo/controller/archive/point-expiry';
+import { restorePointAgeMs } from '@relevo/controller/archive/point-expiry';
 import type { ArchiveDeps } from './archive-deps.ts';
-import type { Task } from './archive-tasks.ts';
-import type { PointAges } from './point-ages.ts';
-import { shortenPauses } from './pointer-edits.ts';
+import type { ArchiveTask } from './archive-tasks.ts';
+import type { RestorePointAges } from './point-ages.ts';
+import { shortenRetentionPauses } from './pointer-edits.ts';
 
-export class StoreHolds {
-  readonly task: Task;
+export class StoreErasureBlockers {
+  readonly task: ArchiveTask;
   readonly #deps: ArchiveDeps;
-  readonly #ages: PointAges;
+  readonly #ages: RestorePointAges;
   #folders: readonly string[] = [];
   #isCurrent = false;
 
-  constructor(deps: ArchiveDeps, ages: PointAges) {
+  constructor(deps: ArchiveDeps, ages: RestorePointAges) {
     this.#deps = deps;
     this.#ages = ages;
     this.task = {
       what: 'review what holds erased records',
       isDue: () => this.#deadlineMs >= 0 && deps.image().archive !== undefined && !this.#isCurrent,
-      run: () => shortenPauses(deps).then(() => this.#look()),
+      run: () => shortenRetentionPauses(deps).then(() => this.#look()),
     };
   }
 
@@ -34,7 +34,7 @@ export class StoreHolds {
         `the folder ${folder} has copies from a restore or a reset, or pins them: see "relevo backup folders"`,
     );
     const [oldest] = this.#ages.points();
-    if (oldest !== undefined && pointAgeMs(oldest, clock.wallMs()) > retentionMs + graceMs)
+    if (oldest !== undefined && restorePointAgeMs(oldest, clock.wallMs()) > retentionMs + graceMs)
       holds.push(
         `the point ${oldest.id} cannot expire: make a later whole one with "relevo backup create"`,
       );
@@ -42,7 +42,7 @@ export class StoreHolds {
   }
 
   /** Marks the cached list of the object store's folders as stale, so that it is read again. */
-  outdate(): void {
+  invalidate(): void {
     this.#isCurrent = false;
   }
 

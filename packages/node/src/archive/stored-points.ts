@@ -1,50 +1,59 @@
 /** Finds restore points in the object store, and decodes the cluster metadata and transaction state in them. */
 import { readBackup } from '@relevo/archive/backups';
-import { isWhole } from '@relevo/archive/catalog';
-import type { Head } from '@relevo/archive/catalog';
-import { isLost, unavailable, unlessLost } from '@relevo/archive/objects';
+import { isCompletePoint } from '@relevo/archive/catalog';
+import type { RestorePointHead } from '@relevo/archive/catalog';
+import {
+  isMissingOrDamaged,
+  storeUnavailableError,
+  undefinedIfLost,
+} from '@relevo/archive/objects';
 import { ApiError, messageOf } from '@relevo/base/errors';
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { CoordinatorRecord } from '@relevo/coordination/shard';
 import { TransactionTable } from '@relevo/coordination/transactions/transaction-table';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
-import { openRecords } from '@relevo/record/records';
+import { openRecordCursor } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
 import { PointTopicsCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import { decodeSnapshot } from '../metadata/record-codec.ts';
 import type { ArchiveDeps } from './archive-deps.ts';
 
-export const LATEST = 'latest';
+export const LATEST_POINT = 'latest';
 
-export const notFound = (what: string): ApiError =>
+export const pointNotFoundError = (what: string): ApiError =>
   new ApiError('RESOURCE_NOT_FOUND', `${what}: see "relevo backup list"`);
 
 /**
  * Finds a restore point (a backup) in the object store by its id. The id `latest` is for restoring
  * a lost cluster into this one, so it selects the newest complete backup made by another cluster.
  */
-export async function findPoint(
+export async function findRestorePoint(
   { catalog, image, objects }: ArchiveDeps,
   id: string,
-): Promise<Head> {
-  if (id !== LATEST) {
+): Promise<RestorePointHead> {
+  if (id !== LATEST_POINT) {
     const head = await catalog.find(id);
     if (head !== undefined) return head;
-    throw notFound(`${objects.location} has no restore point "${printable(id.slice(0, 100))}"`);
+    throw pointNotFoundError(
+      `${objects.location} has no restore point "${escapeControlCharacters(id.slice(0, 100))}"`,
+    );
   }
   const { heads, problems } = await catalog.list();
   // The caller wants the latest restore point. Fail if any point is unreadable, because that one
   // might be the latest.
-  if (problems.length > 0) throw unavailable(`${problems[0]}, or choose a point by its id`);
+  if (problems.length > 0)
+    throw storeUnavailableError(`${problems[0]}, or choose a point by its id`);
   const others = heads.filter(({ point }) => point.generation !== image().archive?.generation);
-  const last = others.findLast(isWhole);
+  const last = others.findLast(isCompletePoint);
   if (last === undefined && others.length > 0)
-    throw notFound(`${objects.location} has only partial points, which must be chosen by their id`);
+    throw pointNotFoundError(
+      `${objects.location} has only partial points, which must be chosen by their id`,
+    );
   if (last === undefined)
-    throw notFound(
+    throw pointNotFoundError(
       `${objects.location} has no restore point${heads.length > 0 ? ' of another cluster' : ''}`,
     );
   if (others.every(({ point }) => point.generation === last.point.generation)) return last;
@@ -53,23 +62,31 @@ export async function findPoint(
 }
 
 /** Yields this cluster's restore points that hold a topic of this name, the latest first. */
-export async function* pointsWith(
+export async function* restorePointsWithTopic(
   { catalog, image, objects }: ArchiveDeps,
   name: string,
-  { id = LATEST, skipsDamaged = false }: { readonly id?: string; readonly skipsDamaged?: boolean },
-): AsyncGenerator<{ readonly head: Head; readonly topicId: string; readonly isErased: boolean }> {
+  {
+    id = LATEST_POINT,
+    skipsDamaged = false,
+  }: { readonly id?: string; readonly skipsDamaged?: boolean },
+): AsyncGenerator<{
+  readonly head: RestorePointHead;
+  readonly topicId: string;
+  readonly isErased: boolean;
+}> {
   const { archive, points } = image();
   if (archive === undefined) return;
   const isErased = await catalog.erasures(archive.generation);
   const reads = [...points.values()]
-    .filter((point) => id === LATEST || id === point.id)
+    .filter((point) => id === LATEST_POINT || id === point.id)
     .reverse()
     .map(async (point) => {
       // If a backup's root object is damaged, use its copy in the object store's catalog.
       // Verification reads only that copy, so a backup that passed verification could otherwise
       // fail here.
       const head = await catalog.headAt(point.head).catch(async (error: unknown) => {
-        const copy = isLost(error) && (await catalog.published(archive.generation, point.id));
+        const copy =
+          isMissingOrDamaged(error) && (await catalog.published(archive.generation, point.id));
         if (copy) return copy;
         throw error;
       });
@@ -78,7 +95,7 @@ export async function* pointsWith(
   // Do not throw yet if a backup is unreadable: the caller may stop iterating before reaching it.
   await Promise.allSettled(reads);
   for (const read of reads) {
-    const found = await (skipsDamaged ? unlessLost(read) : read);
+    const found = await (skipsDamaged ? undefinedIfLost(read) : read);
     if (found === undefined) continue;
     const { head, names } = found;
     for (const [topicId, had] of names)
@@ -100,15 +117,15 @@ export async function pinnedTopicIds(
   for (const head of (await catalog.pins()).values()) {
     if (head instanceof Error) continue;
     if (head.point.generation !== generation && head.point.id !== restoredFrom) continue;
-    const topics = await unlessLost(objects.decode(head.topics, PointTopicsCodec));
+    const topics = await undefinedIfLost(objects.decode(head.topics, PointTopicsCodec));
     for (const [topicId, had] of topics?.names ?? []) if (had === name) ids.push(topicId);
   }
   return ids;
 }
 
-export async function imageAt(
+export async function imageAtRestorePoint(
   { objects, archiveCipher }: ArchiveDeps,
-  head: Head,
+  head: RestorePointHead,
 ): Promise<ClusterImage> {
   const { id, isEncrypted } = head.point;
   const stored = await objects.read(head.metadata);
@@ -136,10 +153,10 @@ export async function committingProducers(
 ): Promise<number[]> {
   const table = new TransactionTable();
   for (const backup of states) await replayBackup(deps, backup, table);
-  return committingIn(table);
+  return committingProducersIn(table);
 }
 
-export const committingIn = ({ open }: TransactionTable): number[] =>
+export const committingProducersIn = ({ open }: TransactionTable): number[] =>
   [...open.values()]
     .filter(({ state }) => state === 'PrepareCommit')
     .map(({ producerId }) => producerId);
@@ -154,7 +171,7 @@ export async function replayBackup(
     for (const { at } of batchesOf(batches)) {
       const { recordCount, isControl } = readBatchHeader(batches, at);
       if (recordCount === 0 || isControl) continue;
-      const records = await openRecords(batches, at, codecs, DECOMPRESSED_BYTES_MAX);
+      const records = await openRecordCursor(batches, at, codecs, DECOMPRESSED_BYTES_MAX);
       while (records.next()) {
         const { key, value } = records;
         if (key !== null) state.replay({ key, value });

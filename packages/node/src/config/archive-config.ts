@@ -1,10 +1,10 @@
 /** The settings of tiered storage and restore points. They have Kafka's names if Kafka has them. */
 import { z } from 'zod';
-import { azureRows } from './azure-config.ts';
-import { restoreRows } from './restore-config.ts';
-import { s3Rows } from './s3-config.ts';
+import { azureSettingDefinitions } from './azure-config.ts';
+import { restoreSettingDefinitions } from './restore-config.ts';
+import { s3SettingDefinitions } from './s3-config.ts';
 import { KIB, MIB, integer } from './setting-types.ts';
-import type { SettingRows, ValuesOf } from './setting-types.ts';
+import type { SettingDefinitions, SettingValues } from './setting-types.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -31,7 +31,7 @@ const optionalText = (error: string, isValid: (given: string) => boolean): z.Zod
     .refine((given) => given === '' || isValid(given), { error })
     .default('');
 
-export const archiveRows = {
+export const archiveSettingDefinitions = {
   'archive.store': {
     schema: optionalText(
       'must be a directory, or s3://BUCKET/PREFIX or azure://CONTAINER/PREFIX with letters, digits, dots, hyphens and underscores',
@@ -57,9 +57,9 @@ export const archiveRows = {
       'The region of the bucket. Without this setting, `AWS_REGION`, `AWS_DEFAULT_REGION` or ' +
       '`us-east-1` is used.',
   },
-  ...s3Rows,
-  ...azureRows,
-  ...restoreRows,
+  ...s3SettingDefinitions,
+  ...azureSettingDefinitions,
+  ...restoreSettingDefinitions,
   'archive.secret.file': {
     schema: z.string({ error: 'must be the path of a file' }).default(''),
     text:
@@ -145,6 +145,6 @@ export const archiveRows = {
     text: 'Limits the uploads of a broker.',
     scope: 'broker',
   },
-} satisfies SettingRows;
+} satisfies SettingDefinitions;
 
-export type ArchiveConfig = ValuesOf<typeof archiveRows>;
+export type ArchiveConfig = SettingValues<typeof archiveSettingDefinitions>;

@@ -1,9 +1,14 @@
 /** Reads only the `archive.*` settings of a broker, so that a test restore can use the same object store. */
 import { readFileSync } from 'node:fs';
-import { savedText } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/saved-text';
 import { parseAllDocuments } from 'yaml';
 import { readConfig } from './config-file.ts';
-import { resolveConfig, variableOf, type ConfigSources, type NodeConfig } from './node-config.ts';
+import {
+  resolveConfig,
+  environmentVariableOf,
+  type ConfigSources,
+  type NodeConfig,
+} from './node-config.ts';
 import { secretFile, storeLocation, type PathContext } from './paths.ts';
 
 /**
@@ -21,7 +26,7 @@ export function readArchiveSettings(
     flags,
   });
   const contextOf = (key: string): PathContext => ({
-    file: (flags[key] ?? environment[variableOf(key)]) === undefined ? file : undefined,
+    file: (flags[key] ?? environment[environmentVariableOf(key)]) === undefined ? file : undefined,
     environment,
     warn: () => undefined,
   });
@@ -39,7 +44,7 @@ const ofArchive = <Value>(all: Readonly<Record<string, Value>>): Record<string, 
   );
 
 function settingsIn(file: string): Readonly<Record<string, unknown>> {
-  const [document] = parseAllDocuments(savedText(readFileSync(file), { lenient: true }));
+  const [document] = parseAllDocuments(decodeTextFile(readFileSync(file), { lenient: true }));
   // On invalid YAML, let `readConfig` throw: unlike the parser's error, its error hides passwords.
   if (document?.errors[0] !== undefined) readConfig(file, {});
   const settings: unknown = document?.toJS();

@@ -1,8 +1,8 @@
 /** The settings of Azure Blob Storage. Keys and tokens come from the environment, as they do for S3. */
 import { oneOf, text } from './setting-types.ts';
-import type { SettingRows } from './setting-types.ts';
+import type { SettingDefinitions } from './setting-types.ts';
 
-export const azureRows = {
+export const azureSettingDefinitions = {
   'archive.azure.account': {
     schema: text()
       .trim()
@@ -31,4 +31,4 @@ export const azureRows = {
       "workload identity or service principal from Azure's usual variables. `managed-identity` " +
       'asks the machine.',
   },
-} satisfies SettingRows;
+} satisfies SettingDefinitions;

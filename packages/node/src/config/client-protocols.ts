@@ -1,34 +1,38 @@
 /** Lists the protocols that brokers serve to clients in addition to gRPC, with their listener settings. */
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
-import { kafkaRows, kafkaMistakes, registeredKafkaAddresses } from './kafka-config.ts';
+import {
+  kafkaSettingDefinitions,
+  kafkaConfigErrors,
+  registeredKafkaAddresses,
+} from './kafka-config.ts';
 import type { KafkaConfig } from './kafka-config.ts';
 import type { GrpcAddresses } from './listener-addresses.ts';
-import { mqttRows, mqttMistakes } from './mqtt-config.ts';
+import { mqttSettingDefinitions, mqttConfigErrors } from './mqtt-config.ts';
 import type { MqttConfig } from './mqtt-config.ts';
 
 /** The settings of all client protocols other than gRPC. */
 export type ProtocolsConfig = KafkaConfig & MqttConfig;
 
-export const protocolRows = { ...kafkaRows, ...mqttRows };
+export const protocolSettingDefinitions = { ...kafkaSettingDefinitions, ...mqttSettingDefinitions };
 
-export const KAFKA: ClientProtocol = {
+export const KAFKA_PROTOCOL: ClientProtocol = {
   name: 'Kafka',
   listenerKey: 'listener.kafka',
   localPortOffset: -1,
-  mistakes: kafkaMistakes,
+  mistakes: kafkaConfigErrors,
   registeredAddresses: registeredKafkaAddresses,
 };
 
-export const MQTT: ClientProtocol = {
+export const MQTT_PROTOCOL: ClientProtocol = {
   name: 'MQTT',
   listenerKey: 'listener.mqtt',
   isOptIn: true,
-  mistakes: mqttMistakes,
+  mistakes: mqttConfigErrors,
   // MQTT addresses are not advertised, because any broker can serve any MQTT client.
   registeredAddresses: () => [],
 };
 
-export const CLIENT_PROTOCOLS: readonly ClientProtocol[] = [KAFKA, MQTT];
+export const CLIENT_PROTOCOLS: readonly ClientProtocol[] = [KAFKA_PROTOCOL, MQTT_PROTOCOL];
 
 export interface ClientProtocol {
   /** The protocol's name, as shown to users. */

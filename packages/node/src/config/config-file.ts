@@ -1,13 +1,13 @@
 /** Reads a node's configuration from its file, the environment and flags. */
 import { readFileSync } from 'node:fs';
 import { messageOf } from '@relevo/base/errors';
-import { savedText } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/saved-text';
 import { YAMLError, parseDocument, visit } from 'yaml';
 import { kafkaPropertiesAsYaml } from './kafka-properties.ts';
 import {
   ConfigError,
   resolveConfig,
-  variableOf,
+  environmentVariableOf,
   type ConfigSources,
   type NodeConfig,
 } from './node-config.ts';
@@ -31,7 +31,7 @@ export function readConfig(
     file === undefined ? sources : { ...sources, file: settingsIn(file), fileName: file },
   );
   const contextOf = (key: string): PathContext => ({
-    file: (flags[key] ?? environment[variableOf(key)]) === undefined ? file : undefined,
+    file: (flags[key] ?? environment[environmentVariableOf(key)]) === undefined ? file : undefined,
     environment,
     warn,
   });
@@ -48,7 +48,7 @@ function settingsIn(file: string): unknown {
   let text: string;
   try {
     // Decode leniently, because comments in the file may be in any encoding.
-    text = savedText(readFileSync(file), { lenient: true }).replaceAll(/\r\n?/g, '\n');
+    text = decodeTextFile(readFileSync(file), { lenient: true }).replaceAll(/\r\n?/g, '\n');
   } catch (error) {
     throw new ConfigError(`cannot read the configuration file: ${messageOf(error)}`);
   }

@@ -4,14 +4,14 @@ import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settings';
 import { TOPIC_DEFAULTS } from '@relevo/controller/settings/topic-config';
 import type { NodeConfig } from './node-config.ts';
-import { settingsAt } from './node-settings.ts';
+import { resolveNodeSettings } from './node-settings.ts';
 import type { NodeSettings } from './node-settings.ts';
 
 /**
  * Returns cluster defaults that are updated in place when the node's settings change, including the
  * nested object `topic`.
  */
-export function followDefaults(
+export function liveClusterDefaults(
   settings: NodeSettings,
   overrides: Partial<ClusterDefaults> = {},
 ): ClusterDefaults {
@@ -26,7 +26,7 @@ export function followDefaults(
   const at = (image: BrokerSettingsState): ClusterDefaults => {
     const defaults =
       byStored.get(image.brokerSettings) ??
-      defaultsOf(settingsAt(settings.configured, image, ALL_BROKERS).config);
+      defaultsOf(resolveNodeSettings(settings.configured, image, ALL_BROKERS).config);
     byStored.set(image.brokerSettings, defaults);
     return defaults;
   };

@@ -24,13 +24,13 @@ export function withErasureLimits<Config extends ArchiveConfig>(config: Config):
 }
 
 /** How long deleted topics stay restorable: `deleted.topic.retention.ms`, capped to meet `erasure.deadline.ms`. */
-export const limitedUndoMs = (
+export const deletedTopicRetentionMs = (
   image: ClusterImage,
   config: ArchiveConfig & { readonly 'deleted.topic.retention.ms'?: number | undefined },
 ): number =>
   capped(undoPeriodMs(image, config['deleted.topic.retention.ms']), config, UNDO_DIVISOR);
 
-export const erasureMistakes = (deadlineMs: number): string[] =>
+export const erasureConfigErrors = (deadlineMs: number): string[] =>
   deadlineMs < 0 || deadlineMs >= DEADLINE_MIN_MS
     ? []
     : [

@@ -2,12 +2,12 @@
 import { PARTITIONS_PER_TOPIC_MAX } from '@relevo/controller/topics/topic-commands';
 import type { GroupSettings } from '@relevo/coordination/groups/group-settings';
 import { GIB, KIB, MIB, boolean, integer, milliseconds } from './setting-types.ts';
-import type { SettingRows, ValuesOf } from './setting-types.ts';
-import { shareGroupRows } from './share-group-config.ts';
+import type { SettingDefinitions, SettingValues } from './setting-types.ts';
+import { shareGroupSettingDefinitions } from './share-group-config.ts';
 
 const INT32_MAX = 2 ** 31 - 1;
 
-export const groupRows = {
+export const groupSettingDefinitions = {
   'offsets.topic.num.partitions': {
     schema: integer(1, PARTITIONS_PER_TOPIC_MAX).default(50),
     text:
@@ -82,7 +82,7 @@ export const groupRows = {
     text: 'The maximum number of members of a classic group.',
     scope: 'cluster',
   },
-  ...shareGroupRows,
+  ...shareGroupSettingDefinitions,
   'group.stall.ms': {
     schema: milliseconds(1000).default(60_000),
     text:
@@ -106,12 +106,12 @@ export const groupRows = {
     schema: milliseconds(100).default(10_000),
     text: 'How often coordinators compute the metrics of their groups.',
   },
-} satisfies SettingRows;
+} satisfies SettingDefinitions;
 
-type GroupConfig = ValuesOf<typeof groupRows>;
+type GroupConfig = SettingValues<typeof groupSettingDefinitions>;
 
 /** Returns the contradictions between the group settings, one message each. */
-export function groupMistakes(settings: GroupConfig): string[] {
+export function groupConfigErrors(settings: GroupConfig): string[] {
   const found: string[] = [];
   const graceMs = settings['group.consumer.disconnect.grace.ms'];
   if (settings['group.consumer.heartbeat.interval.ms'] * 2 > graceMs) {

@@ -1,11 +1,11 @@
 /** The settings of the HTTP API and the console. */
 import { parseHostPort } from '@relevo/base/host-port';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
-import { autoAddress } from './kafka-config.ts';
-import { DEFAULT_LISTENER, isWildcard } from './listener-addresses.ts';
+import { autoAdvertisedAddress } from './kafka-config.ts';
+import { DEFAULT_LISTENER, isWildcardHost } from './listener-addresses.ts';
 import type { GrpcAddresses } from './listener-addresses.ts';
 import { GIB, KIB, MIB, boolean, integer, list, milliseconds, text } from './setting-types.ts';
-import type { SettingRows, ValuesOf } from './setting-types.ts';
+import type { SettingDefinitions, SettingValues } from './setting-types.ts';
 
 /** The listener name under which a broker registers the address of its HTTP API. */
 export const API_LISTENER = 'http:api';
@@ -15,7 +15,7 @@ const origin = text()
   .refine((given) => /^https?:\/\/[^/*@?#]+\/?$/i.test(given) && URL.canParse(given), ORIGIN_ERROR)
   .transform((given) => new URL(given).origin);
 
-export const httpRows = {
+export const httpSettingDefinitions = {
   'http.api': {
     schema: boolean.default(false),
     text: 'Whether `listener.http` also serves the HTTP API and the console, which show and change data.',
@@ -23,7 +23,8 @@ export const httpRows = {
   'advertised.http': {
     schema: text()
       .refine(
-        (given) => given === 'auto' || (parseHostPort(given) !== undefined && !isWildcard(given)),
+        (given) =>
+          given === 'auto' || (parseHostPort(given) !== undefined && !isWildcardHost(given)),
         'must be auto, or a host:port that browsers can reach',
       )
       .default('auto'),
@@ -45,9 +46,9 @@ export const httpRows = {
       'The memory for record ids and keys in each of the three partitions of `__relevo_idempotency`. Above it, ' +
       'new keys are refused.',
   },
-} satisfies SettingRows;
+} satisfies SettingDefinitions;
 
-type HttpConfig = ValuesOf<typeof httpRows>;
+type HttpConfig = SettingValues<typeof httpSettingDefinitions>;
 
 export function registeredApiAddresses(
   config: HttpConfig & GrpcAddresses & { readonly 'listener.http': string },
@@ -55,6 +56,8 @@ export function registeredApiAddresses(
   const { 'advertised.http': told, 'listener.http': own } = config;
   if (!config['http.api'] || own === 'none') return [];
   const address =
-    told === 'auto' ? autoAddress(config['advertised.grpc'], DEFAULT_LISTENER, own) : told;
+    told === 'auto'
+      ? autoAdvertisedAddress(config['advertised.grpc'], DEFAULT_LISTENER, own)
+      : told;
   return [{ listener: API_LISTENER, address }];
 }

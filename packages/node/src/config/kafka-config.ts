@@ -1,24 +1,24 @@
 /** The settings of the Kafka protocol. They have Kafka's names if Kafka has them. */
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { z } from 'zod';
-import { isWildcard, namedAddresses } from './listener-addresses.ts';
+import { isWildcardHost, namedAddressesSchema } from './listener-addresses.ts';
 import type { GrpcAddresses } from './listener-addresses.ts';
 import { MIB, boolean, integer, milliseconds } from './setting-types.ts';
-import type { SettingRows, ValuesOf } from './setting-types.ts';
+import type { SettingDefinitions, SettingValues } from './setting-types.ts';
 
 const none = z.literal('none').transform((): ListenerAddress[] => []);
 const ADDRESSES = 'must be host:port, for example 127.0.0.1:9092, a list of name://host:port';
 
-export const kafkaRows = {
+export const kafkaSettingDefinitions = {
   'listener.kafka': {
-    schema: z.union([none, namedAddresses], { error: `${ADDRESSES}, or none` }).default([]),
+    schema: z.union([none, namedAddressesSchema], { error: `${ADDRESSES}, or none` }).default([]),
     text:
       'Where clients of the Kafka protocol connect: one address, or a named one for each network ' +
       'that they come from, or `none`.',
   },
   'advertised.kafka': {
     schema: z
-      .union([z.literal('auto'), namedAddresses], { error: `${ADDRESSES}, or auto` })
+      .union([z.literal('auto'), namedAddressesSchema], { error: `${ADDRESSES}, or auto` })
       .default('auto'),
     text:
       'The address that clients of each Kafka listener are told to connect to. `auto`: the address ' +
@@ -26,7 +26,7 @@ export const kafkaRows = {
       'set either, clients are told the host at which they have reached the broker.',
   },
   'kafka.proxy': {
-    schema: z.union([none, namedAddresses], { error: `${ADDRESSES}, or none` }).default([]),
+    schema: z.union([none, namedAddressesSchema], { error: `${ADDRESSES}, or none` }).default([]),
     text:
       'For brokers that clients cannot reach one by one, behind NAT or a port-forward: the address ' +
       'at which they reach this one. They see a cluster of one broker, which forwards their ' +
@@ -46,9 +46,9 @@ export const kafkaRows = {
     schema: integer(64 * 1024, 2 ** 31 - 1).default(100 * MIB),
     text: 'The largest request of a producer with the Kafka protocol. Other requests have up to 16 MiB.',
   },
-} satisfies SettingRows;
+} satisfies SettingDefinitions;
 
-export type KafkaConfig = ValuesOf<typeof kafkaRows>;
+export type KafkaConfig = SettingValues<typeof kafkaSettingDefinitions>;
 
 /** Prefixes a Kafka listener's name for the broker's registration, so it cannot clash with a gRPC listener's. */
 export const kafkaListenerName = (listener: string): string => `kafka:${listener}`;
@@ -66,7 +66,7 @@ export const usesDialedHost =
     const own = config['listener.kafka'].find(
       ({ listener }) => kafkaListenerName(listener) === registeredName,
     );
-    if (own === undefined || !isWildcard(own.address)) return false;
+    if (own === undefined || !isWildcardHost(own.address)) return false;
     const told = sameNetwork(config['advertised.grpc'], own.listener);
     return config['listener.grpc'].some(({ address }) => address === told?.address);
   };
@@ -86,7 +86,8 @@ export function registeredKafkaAddresses(
     const given = told === 'auto' ? undefined : told.find((one) => one.listener === listener);
     return {
       listener: kafkaListenerName(listener),
-      address: given?.address ?? autoAddress(config['advertised.grpc'], listener, address),
+      address:
+        given?.address ?? autoAdvertisedAddress(config['advertised.grpc'], listener, address),
     };
   });
 }
@@ -95,17 +96,17 @@ export function registeredKafkaAddresses(
  * Returns the address to advertise for a listener that is bound to `address`. A wildcard host such
  * as 0.0.0.0 is replaced by the host that this broker advertises for gRPC.
  */
-export function autoAddress(
+export function autoAdvertisedAddress(
   grpc: readonly ListenerAddress[],
   listener: string,
   address: string,
 ): string {
-  if (!isWildcard(address)) return address;
+  if (!isWildcardHost(address)) return address;
   const host = sameNetwork(grpc, listener)?.address.replace(/:\d+$/, '') ?? '127.0.0.1';
   return host + address.slice(address.lastIndexOf(':'));
 }
 
-export function kafkaMistakes(config: KafkaConfig): string[] {
+export function kafkaConfigErrors(config: KafkaConfig): string[] {
   const names = config['listener.kafka'].map(({ listener }) => listener);
   const found: string[] = [];
   if (new Set(names).size !== names.length) {
@@ -138,7 +139,7 @@ function addressMistakes(
       const known = names.join(', ') || 'no listener';
       found.push(`${key}: listener.kafka has no "${listener}", only ${known}`);
     }
-    if (isWildcard(address)) {
+    if (isWildcardHost(address)) {
       found.push(
         `${key} (${address}): clients cannot connect to a wildcard address; use a name or address at which they ` +
           'can reach this node',

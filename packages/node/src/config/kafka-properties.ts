@@ -1,7 +1,7 @@
 /** Turns Kafka's server.properties into YAML, for the message that tells the user what to write instead. */
 import { stringify } from 'yaml';
 import { CONFIG_KEYS } from './node-config.ts';
-import { HIDDEN, SECRET_SETTINGS } from './security-config.ts';
+import { REDACTED_VALUE, SECRET_SETTINGS } from './security-config.ts';
 
 type Properties = ReadonlyMap<string, string>;
 
@@ -41,7 +41,8 @@ export function kafkaPropertiesAsYaml(text: string): string | undefined {
       unknown.push(`# ${key} only joins a cluster: a new one needs controller.quorum.voters`);
     } else if (key === 'remote.log.storage.system.enable') {
       unknown.push(`# ${key}: set archive.store instead`);
-    } else if (SECRET_SETTINGS.has(key)) unknown.push(`# ${key}: ${HIDDEN}; copy it yourself`);
+    } else if (SECRET_SETTINGS.has(key))
+      unknown.push(`# ${key}: ${REDACTED_VALUE}; copy it yourself`);
     else if (CONFIG_KEYS.includes(key)) settings.set(key, value);
     // Unknown settings are listed without their values, which may be passwords.
     else unknown.push(`# Relevo has no ${key}`);

@@ -15,7 +15,7 @@ const ADDRESSES_ERROR =
  * The schema of a listener setting: `host:port`, or several `name://host:port`, separated by commas
  * or as a list.
  */
-export const namedAddresses: z.ZodType<ListenerAddress[]> = list(
+export const namedAddressesSchema: z.ZodType<ListenerAddress[]> = list(
   z.string().refine((address) => parseHostPort(NAMED.exec(address)?.[2] ?? '') !== undefined, {
     error: ADDRESSES_ERROR,
   }),
@@ -30,7 +30,7 @@ export const namedAddresses: z.ZodType<ListenerAddress[]> = list(
 /**
  * Whether the host is 0.0.0.0 or [::], which a node can listen on, but clients cannot connect to.
  */
-export const isWildcard = (address: string): boolean => /^(0\.0\.0\.0|\[::\]):/.test(address);
+export const isWildcardHost = (address: string): boolean => /^(0\.0\.0\.0|\[::\]):/.test(address);
 
 /** The gRPC settings from which other protocols derive their advertised addresses. */
 export type GrpcAddresses = Readonly<

@@ -1,6 +1,6 @@
 /** Derives the defaults of the gRPC listener settings, and checks that those settings are consistent. */
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
-import { DEFAULT_LISTENER, isWildcard } from './listener-addresses.ts';
+import { DEFAULT_LISTENER, isWildcardHost } from './listener-addresses.ts';
 
 /**
  * The settings that concern gRPC listeners, before defaults are derived from other settings.
@@ -39,7 +39,7 @@ function voterListener(settings: ListenerSettings): string | undefined {
   const id = settings['node.id'];
   const voter = settings['controller.quorum.voters'].find((one) => one.id === id);
   if (voter === undefined || !settings['process.roles'].includes('controller')) return undefined;
-  const all = advertised(settings);
+  const all = advertisedAddresses(settings);
   const portOf = (address: string): string => address.slice(address.lastIndexOf(':'));
   const samePort = settings['listener.grpc'].filter(
     ({ address }) => portOf(address) === portOf(voter.address),
@@ -49,12 +49,12 @@ function voterListener(settings: ListenerSettings): string | undefined {
 }
 
 /** The advertised address of each listener. */
-export const advertised = (settings: ListenerSettings): readonly ListenerAddress[] =>
+export const advertisedAddresses = (settings: ListenerSettings): readonly ListenerAddress[] =>
   settings['listener.grpc'].map(
     (own) => settings['advertised.grpc']?.find(({ listener }) => listener === own.listener) ?? own,
   );
 
-export function listenerMistakes(settings: ListenerSettings): string[] {
+export function listenerConfigErrors(settings: ListenerSettings): string[] {
   const found: string[] = [];
   const names = settings['listener.grpc'].map(({ listener }) => listener);
   const known = names.join(', ');
@@ -73,8 +73,8 @@ export function listenerMistakes(settings: ListenerSettings): string[] {
     found.push(`inter.broker.listener.name: listener.grpc has no "${inter}", only ${known}`);
   }
   found.push(...clusterListenerMistakes(settings, known));
-  for (const { listener, address } of advertised(settings)) {
-    if (!isWildcard(address)) continue;
+  for (const { listener, address } of advertisedAddresses(settings)) {
+    if (!isWildcardHost(address)) continue;
     const prefix = listener === DEFAULT_LISTENER ? '' : `${listener}://`;
     found.push(
       `advertised.grpc (${prefix}${address}): clients cannot connect to a wildcard address; set ` +

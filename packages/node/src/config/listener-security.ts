@@ -30,8 +30,8 @@ const HTTP_LISTENER = 'http';
 const PROTOCOL = /^(SASL_)?(PLAINTEXT|SSL)$/;
 const PROMISES_SECURITY = /ssl|tls|sasl|scram|https|grpcs|(?<![a-z])secure/i;
 
-export function securityOf(config: SecurityConfig, listener: string): ListenerSecurity {
-  const protocol = protocolOf(config, listener) ?? 'PLAINTEXT';
+export function listenerSecurityOf(config: SecurityConfig, listener: string): ListenerSecurity {
+  const protocol = securityProtocolOf(config, listener) ?? 'PLAINTEXT';
   const clientAuth = protocol === 'SSL' ? config['ssl.client.auth'] : 'none';
   const hasSasl = protocol.startsWith('SASL_');
   return {
@@ -53,7 +53,8 @@ export const clientListeners = (
   config: Settings,
 ): (ListenerAddress & ListenerSecurity & { readonly key: string })[] =>
   ['listener.grpc' as const, ...CLIENT_PROTOCOLS.map(({ listenerKey }) => listenerKey)].flatMap(
-    (key) => config[key].map((one) => ({ ...one, ...securityOf(config, one.listener), key })),
+    (key) =>
+      config[key].map((one) => ({ ...one, ...listenerSecurityOf(config, one.listener), key })),
   );
 
 /** Lists the listeners that have a name such as `SSL` or `SASL_SSL`, but use neither TLS nor authentication. */
@@ -65,7 +66,7 @@ export const insecureListeners = (config: Settings): string[] =>
     )
     .map(({ key, listener, address }) => `${key} ${listener}://${address}`);
 
-export const hasLogins = (config: Settings): boolean =>
+export const hasAuthentication = (config: Settings): boolean =>
   clientListeners(config).some(({ login }) => login !== 'none');
 
 /**
@@ -74,17 +75,17 @@ export const hasLogins = (config: Settings): boolean =>
  * port may still be open.
  */
 export function apiSecurity(config: Settings): ListenerSecurity {
-  const own = securityOf(config, httpListenerName(config));
-  if (own.login !== 'none' || !hasLogins(config)) return own;
+  const own = listenerSecurityOf(config, httpListenerName(config));
+  if (own.login !== 'none' || !hasAuthentication(config)) return own;
   return { ...own, login: 'sasl', isLoginOptional: config['security.transition'] !== 'none' };
 }
 
 export function aclModeOf(config: Settings): AclMode {
   const withLogins = config['security.transition'] === 'none' ? 'enforce' : 'learn';
-  return config['acl.mode'] ?? (hasLogins(config) ? withLogins : 'off');
+  return config['acl.mode'] ?? (hasAuthentication(config) ? withLogins : 'off');
 }
 
-export function mechanismsOf(config: SecurityConfig): readonly Mechanism[] {
+export function saslMechanismsOf(config: SecurityConfig): readonly Mechanism[] {
   const tokens =
     config['sasl.oauthbearer.jwks.endpoint.url'] === '' ? [] : ['OAUTHBEARER' as const];
   return config['sasl.enabled.mechanisms'] ?? [...SCRAM_MECHANISMS, 'PLAIN', ...tokens];
@@ -94,7 +95,7 @@ export function mechanismsOf(config: SecurityConfig): readonly Mechanism[] {
  * Returns the listener's security protocol, such as SASL_SSL. Undefined if the listener needs an
  * entry in `listener.security.protocol.map`, and has none.
  */
-export function protocolOf(config: SecurityConfig, listener: string): string | undefined {
+export function securityProtocolOf(config: SecurityConfig, listener: string): string | undefined {
   const map = config['listener.security.protocol.map'].map((entry) =>
     entry.toUpperCase().split(/ *: */),
   );
@@ -114,11 +115,11 @@ export function protocolOf(config: SecurityConfig, listener: string): string | u
  * Returns a message for each combination of security settings that cannot work, or that would
  * protect less than it seems to.
  */
-export function securityMistakes(config: Settings): string[] {
+export function securityConfigErrors(config: Settings): string[] {
   const unmapped = new Set(
     clientListeners(config)
       .map(({ listener }) => listener)
-      .filter((name) => protocolOf(config, name) === undefined),
+      .filter((name) => securityProtocolOf(config, name) === undefined),
   );
   if (unmapped.size > 0) {
     return [...unmapped].map(
@@ -134,9 +135,9 @@ export function securityMistakes(config: Settings): string[] {
 type Rules = readonly (readonly [isBroken: boolean, message: string])[];
 
 function tlsRules(config: Settings): Rules {
-  const all = [...clientListeners(config), securityOf(config, httpListenerName(config))];
+  const all = [...clientListeners(config), listenerSecurityOf(config, httpListenerName(config))];
   const ofNodes = new Set(
-    config['cluster.listener.names'].map((name) => securityOf(config, name).hasTls),
+    config['cluster.listener.names'].map((name) => listenerSecurityOf(config, name).hasTls),
   );
   const hasSubjects = config['cluster.node.subjects'] !== '';
   const hasCertificateLogins = all.some(({ login }) => login === 'certificate');
@@ -148,7 +149,8 @@ function tlsRules(config: Settings): Rules {
     [
       config['listener.mqtt'].some(
         ({ listener }) =>
-          /^(mqtts|wss|tls|(sasl_)?ssl)$/i.test(listener) && !securityOf(config, listener).hasTls,
+          /^(mqtts|wss|tls|(sasl_)?ssl)$/i.test(listener) &&
+          !listenerSecurityOf(config, listener).hasTls,
       ),
       'listener.mqtt would serve plaintext, in spite of its name: write SSL://HOST:PORT or SASL_SSL://HOST:PORT, and set ssl.certificate.location',
     ],
@@ -184,7 +186,7 @@ function loginRules(config: Settings): Rules {
   const hasAdmin =
     config['sasl.admin.password.file'] !== '' &&
     clientListeners(config).some(({ login }) => login === 'sasl') &&
-    mechanismsOf(config).some((mechanism) => mechanism !== 'OAUTHBEARER');
+    saslMechanismsOf(config).some((mechanism) => mechanism !== 'OAUTHBEARER');
   const ofTokens = [
     'sasl.oauthbearer.jwks.endpoint.url',
     'sasl.oauthbearer.expected.issuer',
@@ -192,7 +194,7 @@ function loginRules(config: Settings): Rules {
   ] as const;
   return [
     [
-      hasLogins(config) && !knowsNodes,
+      hasAuthentication(config) && !knowsNodes,
       'logins need nodes that authenticate each other: set cluster.secret.file (`relevo secret create FILE` creates one) and remove cluster.auth.required, or set cluster.node.subjects',
     ],
     [
@@ -200,8 +202,8 @@ function loginRules(config: Settings): Rules {
       'with acl.mode enforce, nobody could grant rights without sasl.admin.password.file and a SASL listener, or super.users',
     ],
     [
-      hasLogins(config) &&
-        securityOf(config, DEFAULT_LISTENER).login === 'none' &&
+      hasAuthentication(config) &&
+        listenerSecurityOf(config, DEFAULT_LISTENER).login === 'none' &&
         config['listener.mqtt'].some(({ listener }) => listener === DEFAULT_LISTENER),
       'listener.mqtt would need no login, although other listeners do: write SASL_SSL://HOST:PORT, or PLAINTEXT://HOST:PORT for anonymous devices',
     ],
@@ -213,7 +215,7 @@ function loginRules(config: Settings): Rules {
     ...ofTokens.map(
       (key) =>
         [
-          mechanismsOf(config).includes('OAUTHBEARER') && config[key].length === 0,
+          saslMechanismsOf(config).includes('OAUTHBEARER') && config[key].length === 0,
           `OAUTHBEARER needs ${key}: set it`,
         ] as const,
     ),

@@ -1,23 +1,23 @@
 /** The settings of MQTT. */
 import { isTopicName } from '@relevo/base/topic-name';
 import type { ListenerAddress } from '@relevo/controller/parts/brokers';
-import { MQTT_LEVELS_MAX, covers, isMqttFilter } from '@relevo/domain/mqtt-names';
+import { MQTT_LEVELS_MAX, filterCovers, isMqttFilter } from '@relevo/domain/mqtt-names';
 import { z } from 'zod';
-import { namedAddresses } from './listener-addresses.ts';
+import { namedAddressesSchema } from './listener-addresses.ts';
 import { GIB, KIB, MIB, integer, list } from './setting-types.ts';
-import type { SettingRows, ValuesOf } from './setting-types.ts';
+import type { SettingDefinitions, SettingValues } from './setting-types.ts';
 
 const DAY_MS = 86_400_000;
 /**
  * The highest configurable number of unacknowledged messages per MQTT session. It is limited
  * because all their packet ids are stored together in the session's state.
  */
-export const IN_FLIGHT_MAX = 1_000;
+export const MQTT_IN_FLIGHT_MAX = 1_000;
 
-export const mqttRows = {
+export const mqttSettingDefinitions = {
   'listener.mqtt': {
     schema: z
-      .union([z.literal('none').transform((): ListenerAddress[] => []), namedAddresses], {
+      .union([z.literal('none').transform((): ListenerAddress[] => []), namedAddressesSchema], {
         error: 'must be host:port, for example 127.0.0.1:1883, a list of name://host:port, or none',
       })
       .default([]),
@@ -47,16 +47,16 @@ export const mqttRows = {
     text: 'The largest packet that an MQTT client may send.',
   },
   'mqtt.inflight.max': {
-    schema: integer(1, IN_FLIGHT_MAX).default(100),
+    schema: integer(1, MQTT_IN_FLIGHT_MAX).default(100),
     text:
       'The maximum number of unacknowledged deliveries to a client of MQTT 3.1 or 3.1.1, and to ' +
       'each member of a shared subscription. Clients of MQTT 5 set their own Receive Maximum.',
   },
-} satisfies SettingRows;
+} satisfies SettingDefinitions;
 
-export type MqttConfig = ValuesOf<typeof mqttRows>;
+export type MqttConfig = SettingValues<typeof mqttSettingDefinitions>;
 
-export interface MqttRule {
+export interface MqttTopicRule {
   readonly filter: string;
   readonly topic: string;
   /**
@@ -70,14 +70,16 @@ export interface MqttRule {
  * Parses the rules of `mqtt.topics`, in their order. The default rule for messages that match no
  * filter is not included.
  */
-export const mqttRules = (config: Pick<MqttConfig, 'mqtt.topics'>): readonly MqttRule[] =>
+export const parseMqttTopicRules = (
+  config: Pick<MqttConfig, 'mqtt.topics'>,
+): readonly MqttTopicRule[] =>
   config['mqtt.topics'].map((rule) => {
     const [, filter = rule, topic = '', levels] = /^(.*)=([^=:]*)(?::([^=]*))?$/s.exec(rule) ?? [];
     return { filter: filter.trim(), topic: topic.trim(), levels: levels?.split('+').map(Number) };
   });
 
-export function mqttMistakes(config: MqttConfig): string[] {
-  const found = mqttRules(config).flatMap((rule, at, rules) => {
+export function mqttConfigErrors(config: MqttConfig): string[] {
+  const found = parseMqttTopicRules(config).flatMap((rule, at, rules) => {
     const problem = problemOf(rule, rules.slice(0, at));
     return problem === undefined ? [] : `mqtt.topics ("${config['mqtt.topics'][at]}"): ${problem}`;
   });
@@ -89,8 +91,8 @@ export function mqttMistakes(config: MqttConfig): string[] {
 }
 
 function problemOf(
-  { filter, topic, levels = [] }: MqttRule,
-  earlier: readonly MqttRule[],
+  { filter, topic, levels = [] }: MqttTopicRule,
+  earlier: readonly MqttTopicRule[],
 ): string | undefined {
   if (topic === '')
     return 'must be FILTER=TOPIC, for example sensors/#=readings, or with levels spBv1.0/#=plant:2+4';
@@ -102,6 +104,6 @@ function problemOf(
   const depth = filter.endsWith('#') ? MQTT_LEVELS_MAX : filter.split('/').length;
   if (!levels.every((level) => Number.isInteger(level) && level >= 1 && level <= depth))
     return `the levels after the colon must be numbers from 1 to ${depth}, joined by +`;
-  const wider = earlier.find((other) => covers(other.filter, filter));
+  const wider = earlier.find((other) => filterCovers(other.filter, filter));
   return wider && `it would never be used: put it before the rule for ${wider.filter}`;
 }

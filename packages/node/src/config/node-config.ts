@@ -3,27 +3,27 @@
  * environment variables (`.` becomes `_`), flags. Keys have Kafka's names if the meaning is
  * Kafka's. Nested YAML is flattened with dots, so `log: { dir: x }` and `log.dir: x` are the same.
  */
-import { overDistance } from '@relevo/base/distance';
+import { withConnectLatency } from '@relevo/base/distance';
 import { parseHostPort } from '@relevo/base/host-port';
-import { budgetWithin } from '@relevo/base/memory-share';
-import { nearest } from '@relevo/base/nearest';
+import { scaledMemoryBudget } from '@relevo/base/memory-share';
+import { closestSpelling } from '@relevo/base/nearest';
 import { z } from 'zod';
 import { CLIENT_PROTOCOLS } from './client-protocols.ts';
-import { erasureMistakes } from './erasure-limits.ts';
-import { groupMistakes } from './group-config.ts';
-import { securityMistakes } from './listener-security.ts';
-import { HIDDEN, SECRET_SETTINGS } from './security-config.ts';
-import { namedAddresses } from './listener-addresses.ts';
+import { erasureConfigErrors } from './erasure-limits.ts';
+import { groupConfigErrors } from './group-config.ts';
+import { securityConfigErrors } from './listener-security.ts';
+import { REDACTED_VALUE, SECRET_SETTINGS } from './security-config.ts';
+import { namedAddressesSchema } from './listener-addresses.ts';
 import {
-  advertised,
+  advertisedAddresses,
   clusterListeners,
   interBrokerListener,
-  listenerMistakes,
+  listenerConfigErrors,
 } from './listener-rules.ts';
-import { isServiceLink } from './service-links.ts';
+import { isKubernetesServiceVariable } from './service-links.ts';
 import { SETTINGS } from './setting-table.ts';
-import { schemasOf } from './setting-types.ts';
-import type { SettingRows, ValuesOf } from './setting-types.ts';
+import { settingSchemas } from './setting-types.ts';
+import type { SettingDefinitions, SettingValues } from './setting-types.ts';
 
 /**
  * The configuration cannot be used. The message lists one mistake per line, each with the key and
@@ -33,7 +33,7 @@ export class ConfigError extends Error {
   override readonly name = 'ConfigError';
 }
 
-const shape = schemasOf(SETTINGS);
+const shape = settingSchemas(SETTINGS);
 const schema: z.ZodType<Settings> = z.object(shape);
 const joinerSchema: z.ZodType<Settings> = z.object({
   ...shape,
@@ -61,13 +61,13 @@ type Derived =
   | 'inter.broker.listener.name'
   | 'cluster.listener.names'
   | 'cluster.auth.required';
-type Settings = ValuesOf<typeof SETTINGS>;
+type Settings = SettingValues<typeof SETTINGS>;
 
 /** The definitions of all settings, typed so that any string can be used as the key. */
-export const SETTING_ROWS: SettingRows = SETTINGS;
+export const SETTING_DEFINITIONS: SettingDefinitions = SETTINGS;
 export const CONFIG_KEYS: readonly string[] = Object.keys(SETTINGS);
 
-export const variableOf = (key: string): string =>
+export const environmentVariableOf = (key: string): string =>
   `RELEVO_${key.toUpperCase().replaceAll('.', '_')}`;
 
 /** Environment variables that Relevo reads, but that are not settings of a node. */
@@ -92,7 +92,7 @@ const OTHER_VARIABLES = new Set([
     'TOKEN',
     'TOKEN_FILE',
     'MECHANISM',
-  ].map(variableOf),
+  ].map(environmentVariableOf),
 ]);
 
 export interface ConfigSources {
@@ -120,11 +120,11 @@ export function resolveConfig(sources: ConfigSources): NodeConfig {
     if (CONFIG_KEYS.includes(key)) take(key, value, key);
     else mistakes.push(unknownKey(key, CONFIG_KEYS, where));
   }
-  const variables = new Map(CONFIG_KEYS.map((key) => [variableOf(key), key]));
+  const variables = new Map(CONFIG_KEYS.map((key) => [environmentVariableOf(key), key]));
   for (const [name, value] of Object.entries(sources.environment ?? {})) {
     if (!name.startsWith('RELEVO_') || OTHER_VARIABLES.has(name) || value === undefined) continue;
     const key = variables.get(name);
-    if (key === undefined && isServiceLink(name, value)) continue;
+    if (key === undefined && isKubernetesServiceVariable(name, value)) continue;
     if (key !== undefined) take(key, value, name);
     else mistakes.push(unknownKey(name, variables.keys(), 'the environment'));
   }
@@ -140,10 +140,11 @@ export function resolveConfig(sources: ConfigSources): NodeConfig {
     ...sharedAddress(merged),
   });
   if (!parsed.success) mistakes.push(...wrongValues(parsed.error.issues, merged));
-  if (mistakes.length === 0 && parsed.success) mistakes.push(...contradictions(parsed.data));
+  if (mistakes.length === 0 && parsed.success)
+    mistakes.push(...conflictingSettingErrors(parsed.data));
   const config =
     mistakes.length === 0 && parsed.success ? withDerived(parsed.data, merged) : undefined;
-  if (config !== undefined) mistakes.push(...securityMistakes(config));
+  if (config !== undefined) mistakes.push(...securityConfigErrors(config));
   if (mistakes.length > 0 || config === undefined) {
     const lines = mistakes.map((mistake) => `\n  - ${mistake}`).join('');
     const nothing = sources.file === undefined && Object.keys(merged).length === 0;
@@ -163,7 +164,7 @@ function withDerived(settings: Settings, given: Readonly<Record<string, unknown>
     ...(given['producer.id.expiration.ms'] !== undefined && {
       'producer.id.min.age.ms': settings['producer.id.expiration.ms'],
     }),
-    'advertised.grpc': advertised(settings),
+    'advertised.grpc': advertisedAddresses(settings),
     'offsets.topic.replication.factor':
       settings['offsets.topic.replication.factor'] ??
       Math.min(3, settings['default.replication.factor']),
@@ -203,7 +204,7 @@ export function parseSetting(
  */
 function distantTimeouts(given: Readonly<Record<string, unknown>>): Partial<NodeConfig> {
   const roundTripMs = shape['cluster.round.trip.ms'].safeParse(given['cluster.round.trip.ms']).data;
-  const extraMs = overDistance({ roundTripMs: roundTripMs ?? 0 }, 0);
+  const extraMs = withConnectLatency({ roundTripMs: roundTripMs ?? 0 }, 0);
   const longer = (key: keyof NodeConfig, byMs: number): Partial<NodeConfig> => ({
     [key]: Number(SETTINGS[key].schema.parse(undefined)) + byMs,
   });
@@ -229,7 +230,7 @@ const budgetsWithin = (memoryBytes: number): Partial<NodeConfig> =>
   Object.fromEntries(
     MEMORY_BUDGETS.map((key) => [
       key,
-      budgetWithin(memoryBytes, SETTINGS[key].schema.parse(undefined)),
+      scaledMemoryBudget(memoryBytes, SETTINGS[key].schema.parse(undefined)),
     ]),
   );
 
@@ -243,7 +244,9 @@ function sharedAddress(
   const any = given['listener.any'];
   if (typeof any !== 'string' || parseHostPort(any) === undefined) return {};
   const others = CLIENT_PROTOCOLS.flatMap(({ listenerKey, isOptIn }) =>
-    isOptIn === true && !namedAddresses.safeParse(given[listenerKey]).success ? [] : listenerKey,
+    isOptIn === true && !namedAddressesSchema.safeParse(given[listenerKey]).success
+      ? []
+      : listenerKey,
   );
   return Object.fromEntries(['listener.grpc', 'listener.http', ...others].map((key) => [key, any]));
 }
@@ -272,20 +275,20 @@ function wrongValues(
       typeof value === 'string' && /^\s*(s3|azure|https?):\/\/.*@|\b(sig|AccountKey)=/i.test(value);
     found.add(
       value === undefined
-        ? `${key} is not set: set it to ${SETTING_ROWS[key]?.ifMissing}`
-        : `${key} (${SECRET_SETTINGS.has(key) || hasLogin ? HIDDEN : JSON.stringify(value)}): ${message}`,
+        ? `${key} is not set: set it to ${SETTING_DEFINITIONS[key]?.ifMissing}`
+        : `${key} (${SECRET_SETTINGS.has(key) || hasLogin ? REDACTED_VALUE : JSON.stringify(value)}): ${message}`,
     );
   }
   return found;
 }
 
 function unknownKey(key: string, known: Iterable<string>, where: string): string {
-  const guess = nearest(key, known);
+  const guess = closestSpelling(key, known);
   return `${key}: no such setting in ${where}${guess === undefined ? '' : ` (did you mean ${guess}?)`}`;
 }
 
 /** Returns an error message for each combination of settings that contradict each other. */
-export function contradictions(settings: Settings): string[] {
+export function conflictingSettingErrors(settings: Settings): string[] {
   const found: string[] = [];
   const ids = settings['controller.quorum.voters'].map((voter) => voter.id);
   if (new Set(ids).size !== ids.length) {
@@ -305,10 +308,10 @@ export function contradictions(settings: Settings): string[] {
   }
   return [
     ...found,
-    ...erasureMistakes(settings['erasure.deadline.ms']),
-    ...groupMistakes(settings),
+    ...erasureConfigErrors(settings['erasure.deadline.ms']),
+    ...groupConfigErrors(settings),
     ...CLIENT_PROTOCOLS.flatMap(({ mistakes }) => mistakes(settings)),
-    ...listenerMistakes(settings),
+    ...listenerConfigErrors(settings),
   ];
 }
 

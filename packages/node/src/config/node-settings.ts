@@ -7,10 +7,10 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settings';
-import { CHANGEABLE, isChangeable } from './changeable.ts';
-import type { Scope } from './setting-types.ts';
+import { DYNAMIC_SETTINGS, isDynamicSetting } from './changeable.ts';
+import type { SettingScope } from './setting-types.ts';
 import { withErasureLimits } from './erasure-limits.ts';
-import { contradictions, parseSetting } from './node-config.ts';
+import { conflictingSettingErrors, parseSetting } from './node-config.ts';
 import type { NodeConfig } from './node-config.ts';
 
 type Listener = (config: NodeConfig, before: NodeConfig) => void;
@@ -39,7 +39,7 @@ export class NodeSettings {
    * Returns whether the setting's current value was set dynamically for this broker or for the
    * cluster. Undefined if it is the value that the node started with.
    */
-  sourceOf(name: string): Scope | undefined {
+  sourceOf(name: string): SettingScope | undefined {
     return this.#stored.get(name)?.[0]?.source;
   }
 
@@ -70,7 +70,7 @@ export class NodeSettings {
     this.#seen = image.brokerSettings;
     const before = this.#current;
     const id = brokerId(this.configured['node.id']);
-    const { config, stored, ignored } = settingsAt(this.configured, image, id);
+    const { config, stored, ignored } = resolveNodeSettings(this.configured, image, id);
     this.#stored = stored;
     this.#current = config;
     for (const reason of new Set(ignored.values())) {
@@ -79,8 +79,8 @@ export class NodeSettings {
         do: 'change it with "relevo config set", or remove it with "relevo config unset"',
       });
     }
-    const changed = [...CHANGEABLE.keys()]
-      .filter(isChangeable)
+    const changed = [...DYNAMIC_SETTINGS.keys()]
+      .filter(isDynamicSetting)
       .filter((key) => before[key] !== config[key]);
     if (changed.length === 0) return;
     for (const listener of this.#listeners) listener(config, before);
@@ -89,15 +89,15 @@ export class NodeSettings {
   }
 }
 
-export interface StoredValue {
-  readonly source: Scope;
+export interface DynamicSettingValue {
+  readonly source: SettingScope;
   readonly value: string;
 }
 
 export interface ResolvedSettings {
   readonly config: NodeConfig;
   /** Each setting's dynamic values, highest priority first: this broker's value, then the cluster-wide value. */
-  readonly stored: ReadonlyMap<string, readonly StoredValue[]>;
+  readonly stored: ReadonlyMap<string, readonly DynamicSettingValue[]>;
   /** For each dynamic setting that this node ignores as invalid, the reason why. */
   readonly ignored: ReadonlyMap<string, string>;
 }
@@ -107,18 +107,18 @@ export interface ResolvedSettings {
  * metadata. Invalid dynamic values are ignored, because the node must still start if another
  * version has stored them, or if its configuration file has changed since they were checked.
  */
-export function settingsAt(
+export function resolveNodeSettings(
   configured: NodeConfig,
   { brokerSettings }: BrokerSettingsState,
   id: BrokerId,
 ): ResolvedSettings {
   const values = new Map<string, unknown>();
-  const stored = new Map<string, readonly StoredValue[]>();
+  const stored = new Map<string, readonly DynamicSettingValue[]>();
   const ignored = new Map<string, string>();
   for (const owner of new Set([ALL_BROKERS, id])) {
     for (const [name, text] of brokerSettings.get(owner) ?? []) {
       const parsed =
-        isChangeable(name) && (owner === ALL_BROKERS || CHANGEABLE.get(name) === 'broker')
+        isDynamicSetting(name) && (owner === ALL_BROKERS || DYNAMIC_SETTINGS.get(name) === 'broker')
           ? parseSetting(name, text)
           : { mistake: `this version of Relevo cannot change ${name} in this way` };
       if ('mistake' in parsed) {
@@ -135,7 +135,7 @@ export function settingsAt(
   for (;;) {
     const config: NodeConfig = { ...configured, ...Object.fromEntries(values) };
     const count = values.size;
-    for (const mistake of count === 0 ? [] : contradictions(config)) {
+    for (const mistake of count === 0 ? [] : conflictingSettingErrors(config)) {
       for (const name of mistake.split(/[^\w.]+/)) {
         if (!values.delete(name)) continue;
         stored.delete(name);

@@ -6,7 +6,7 @@
  */
 
 /** Maps the subject of a certificate to a user name, or to undefined if no rule matches. */
-export type NameOfSubject = (subject: string) => string | undefined;
+export type PrincipalMapper = (subject: string) => string | undefined;
 
 const RULE = /\s*(?:DEFAULT|RULE:((?:\\.|[^\\/])*)\/((?:\\.|[^\\/])*)\/([LU]?))\s*(?:,|$)/gy;
 
@@ -14,7 +14,7 @@ const RULE = /\s*(?:DEFAULT|RULE:((?:\\.|[^\\/])*)\/((?:\\.|[^\\/])*)\/([LU]?))\
  * Parses `ssl.principal.mapping.rules` into a mapping function. Returns undefined if the text is
  * malformed.
  */
-export function principalRules(text: string): NameOfSubject | undefined {
+export function parsePrincipalMappingRules(text: string): PrincipalMapper | undefined {
   const matches = [...text.matchAll(RULE)];
   if (matches.map(([whole]) => whole).join('') !== text) return undefined;
   try {

@@ -1,8 +1,8 @@
 /** The settings that only some S3 vendors or bucket policies need. */
 import { oneOf, text } from './setting-types.ts';
-import type { SettingRows } from './setting-types.ts';
+import type { SettingDefinitions } from './setting-types.ts';
 
-export const s3Rows = {
+export const s3SettingDefinitions = {
   'archive.s3.addressing.style': {
     schema: oneOf('auto', 'path', 'virtual').default('auto'),
     text:
@@ -18,4 +18,4 @@ export const s3Rows = {
       'The id, ARN or alias of the KMS key with which the store encrypts new objects. Without this ' +
       "setting, the bucket's default encryption applies.",
   },
-} satisfies SettingRows;
+} satisfies SettingDefinitions;

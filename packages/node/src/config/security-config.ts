@@ -1,9 +1,9 @@
 /** The settings of TLS, logins and rights. They have Kafka's names if Kafka has them. */
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
 import { z } from 'zod';
-import { principalRules } from './principal-rules.ts';
+import { parsePrincipalMappingRules } from './principal-rules.ts';
 import { boolean, integer, list, milliseconds, oneOf, text } from './setting-types.ts';
-import type { SettingRows, ValuesOf } from './setting-types.ts';
+import type { SettingDefinitions, SettingValues } from './setting-types.ts';
 
 export type Mechanism = (typeof SCRAM_MECHANISMS)[number] | 'PLAIN' | 'OAUTHBEARER';
 export type AclMode = 'off' | 'learn' | 'enforce';
@@ -38,13 +38,13 @@ const withSemicolons = z
   .union([z.string(), z.array(z.string())], { error: 'must be names, separated by semicolons' })
   .transform((given) => (Array.isArray(given) ? given.join(';') : given));
 
-export const namesIn = (setting: string): string[] =>
+export const parseNameList = (setting: string): string[] =>
   setting
     .split(/(?<!\\);/)
     .map((name) => name.trim())
     .filter((name) => name !== '');
 
-export const securityRows = {
+export const securitySettingDefinitions = {
   'listener.security.protocol.map': {
     schema: list(mapped, MAP_ERROR).default([]),
     text:
@@ -115,7 +115,7 @@ export const securityRows = {
   'ssl.principal.mapping.rules': {
     schema: text()
       .refine(
-        (rules) => principalRules(rules) !== undefined,
+        (rules) => parsePrincipalMappingRules(rules) !== undefined,
         'must be rules such as RULE:^CN=([^,]*).*$/$1/L or DEFAULT, separated by commas',
       )
       .default('DEFAULT'),
@@ -208,7 +208,7 @@ export const securityRows = {
     schema: withSemicolons
       .refine(
         (users) =>
-          namesIn(users).every(
+          parseNameList(users).every(
             (user) => /^(User|Role):./.test(user) && !/, *(User|Role):/.test(user),
           ),
         'must be User:NAME or Role:NAME, separated by semicolons',
@@ -232,9 +232,9 @@ export const securityRows = {
       'The hosts of Amazon MSK at which mirrors may log in with the AWS identity of this machine. ' +
       '`*.` stands for any subdomain.',
   },
-} satisfies SettingRows;
+} satisfies SettingDefinitions;
 
-export type SecurityConfig = ValuesOf<typeof securityRows>;
+export type SecurityConfig = SettingValues<typeof securitySettingDefinitions>;
 
 /** The settings that are paths of files. */
 export const SECURITY_FILES = [
@@ -246,6 +246,6 @@ export const SECURITY_FILES = [
   'sasl.oauthbearer.jwks.endpoint.ca.location',
 ] as const;
 
-/** Descriptions and messages show `HIDDEN` in place of the values of these settings. */
+/** Descriptions and messages show `REDACTED_VALUE` in place of the values of these settings. */
 export const SECRET_SETTINGS: ReadonlySet<string> = new Set(['ssl.key.password']);
-export const HIDDEN = '[hidden]';
+export const REDACTED_VALUE = '[hidden]';

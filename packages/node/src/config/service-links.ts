@@ -9,14 +9,14 @@ const URL_OF_PORT = /^RELEVO_(?:\w+_)?PORT(?:_\d+_(?:TCP|UDP|SCTP))?$/;
 const IS_URL = /^(?:tcp|udp|sctp):\/\//;
 
 /** Whether this is an environment variable that Kubernetes sets for a Service, such as RELEVO_SERVICE_HOST. */
-export const isServiceLink = (name: string, value: string): boolean =>
+export const isKubernetesServiceVariable = (name: string, value: string): boolean =>
   HOST_OR_PORT.test(name) || PART.test(name) || (URL_OF_PORT.test(name) && IS_URL.test(value));
 
 /** Returns the sorted names of the `RELEVO_` variables that Kubernetes has set for services. */
-export const serviceLinksIn = (
+export const kubernetesServiceVariables = (
   environment: Readonly<Record<string, string | undefined>>,
 ): readonly string[] =>
   Object.entries(environment)
-    .filter(([name, value]) => value !== undefined && isServiceLink(name, value))
+    .filter(([name, value]) => value !== undefined && isKubernetesServiceVariable(name, value))
     .map(([name]) => name)
     .sort();

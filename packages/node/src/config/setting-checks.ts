@@ -4,7 +4,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import { nearest } from '@relevo/base/nearest';
+import { closestSpelling } from '@relevo/base/nearest';
 import type { AlterBrokerSettings } from '@relevo/controller/commands';
 import type { ClusterImage } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
@@ -12,11 +12,11 @@ import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settin
 import { validateText } from '@relevo/controller/parts/limits';
 import { PARTITIONS_PER_TOPIC_MAX } from '@relevo/controller/topics/topic-commands';
 import { TOPIC_SETTING_NAMES } from '@relevo/controller/settings/topic-config';
-import { CHANGEABLE, isChangeable } from './changeable.ts';
-import { securityMistakes } from './listener-security.ts';
+import { DYNAMIC_SETTINGS, isDynamicSetting } from './changeable.ts';
+import { securityConfigErrors } from './listener-security.ts';
 import { CONFIG_KEYS, parseSetting } from './node-config.ts';
 import type { NodeConfig } from './node-config.ts';
-import { settingsAt } from './node-settings.ts';
+import { resolveNodeSettings } from './node-settings.ts';
 
 /** Checks a setting's new dynamic value. Returns why it would break the running cluster, or false if it is safe. */
 type Rule = (value: number, image: ClusterImage) => string | false;
@@ -62,7 +62,7 @@ export const KAFKA_NO_LIMIT = '9223372036854775807';
 export type SettingsChange = Pick<AlterBrokerSettings, 'brokerId' | 'set' | 'unset'>;
 
 /** Validates each setting in a change of broker settings. Returns the change with its values normalized. */
-export function checkedChange(
+export function validateSettingsChange(
   { brokerId, set, unset }: SettingsChange,
   image: ClusterImage,
 ): SettingsChange {
@@ -84,9 +84,9 @@ export function checkedChange(
  * Checks new values of broker settings against Relevo's own rules, which are stricter than Kafka's.
  * Changes that arrive through the Kafka protocol skip this check.
  */
-export function checkOwnRules(set: SettingsChange['set'], image: ClusterImage): void {
+export function checkRelevoSettingRules(set: SettingsChange['set'], image: ClusterImage): void {
   for (const [name, given] of set) {
-    if (isChangeable(name)) storedValue(name, given, image, OWN_RULES);
+    if (isDynamicSetting(name)) storedValue(name, given, image, OWN_RULES);
   }
 }
 
@@ -94,7 +94,7 @@ export function checkOwnRules(set: SettingsChange['set'], image: ClusterImage): 
  * Throws if a change makes the settings of any node contradict each other. Every node is assumed to
  * have `configured`, the configuration of this node.
  */
-export function checkTogether(
+export function checkNoSettingConflicts(
   configured: NodeConfig,
   before: BrokerSettingsState,
   after: BrokerSettingsState,
@@ -102,12 +102,12 @@ export function checkTogether(
   // Refuse a change that makes the security settings contradict each other. Nodes cannot simply
   // ignore such values, as they do with other invalid settings, because that could turn off ACLs.
   const [was, is] = [before, after].map(
-    (state) => securityMistakes(settingsAt(configured, state, ALL_BROKERS).config)[0],
+    (state) => securityConfigErrors(resolveNodeSettings(configured, state, ALL_BROKERS).config)[0],
   );
   if (is !== undefined && is !== was) throw new ApiError('INVALID_CONFIG', is);
   for (const id of new Set([ALL_BROKERS, ...after.brokerSettings.keys()])) {
-    const known = new Set(settingsAt(configured, before, id).ignored.values());
-    for (const mistake of settingsAt(configured, after, id).ignored.values()) {
+    const known = new Set(resolveNodeSettings(configured, before, id).ignored.values());
+    for (const mistake of resolveNodeSettings(configured, after, id).ignored.values()) {
       if (!known.has(mistake)) throw new ApiError('INVALID_CONFIG', `${mistake}: change both`);
     }
   }
@@ -117,7 +117,7 @@ export function checkSettingName(name: string): void {
   if (CONFIG_KEYS.includes(name)) return;
   const problem = validateText('the name of a setting', name, 1);
   if (problem !== undefined) throw new ApiError('INVALID_CONFIG', problem);
-  const guess = nearest(name, CONFIG_KEYS);
+  const guess = closestSpelling(name, CONFIG_KEYS);
   const hints = [
     guess === undefined ? '"relevo config get --all" lists the settings' : `did you mean ${guess}?`,
     ...(TOPIC_SETTING_NAMES.includes(name) ? ['(for one topic, use "relevo topic alter")'] : []),
@@ -127,13 +127,13 @@ export function checkSettingName(name: string): void {
 
 function changeableKey(name: string, owner: BrokerId): keyof NodeConfig {
   checkSettingName(name);
-  if (!isChangeable(name)) {
+  if (!isDynamicSetting(name)) {
     throw new ApiError(
       'INVALID_REQUEST',
       `${name} needs a restart: change the configuration of the broker, and restart it`,
     );
   }
-  if (owner === ALL_BROKERS || CHANGEABLE.get(name) === 'broker') return name;
+  if (owner === ALL_BROKERS || DYNAMIC_SETTINGS.get(name) === 'broker') return name;
   throw new ApiError(
     'INVALID_REQUEST',
     `${name} must be the same on all brokers: set it for the cluster, not for broker ${owner}`,

@@ -8,21 +8,21 @@ import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { sortedByKey } from '@relevo/controller/parts/part';
 import type { ClusterState } from '@relevo/controller/parts/cluster';
 import { undoPeriodMs } from '@relevo/controller/topics/purge-policy';
-import { CHANGEABLE } from './changeable.ts';
+import { DYNAMIC_SETTINGS } from './changeable.ts';
 import { DEFAULT_LISTENER } from './listener-addresses.ts';
 import { aclModeOf } from './listener-security.ts';
-import { CONFIG_KEYS, SETTING_ROWS, resolveConfig } from './node-config.ts';
+import { CONFIG_KEYS, SETTING_DEFINITIONS, resolveConfig } from './node-config.ts';
 import type { NodeConfig, Voter } from './node-config.ts';
-import { settingsAt } from './node-settings.ts';
-import { HIDDEN, SECRET_SETTINGS } from './security-config.ts';
-import type { Scope } from './setting-types.ts';
+import { resolveNodeSettings } from './node-settings.ts';
+import { REDACTED_VALUE, SECRET_SETTINGS } from './security-config.ts';
+import type { SettingScope } from './setting-types.ts';
 
 export interface SourcedValue {
   /**
    * Where the value comes from. `file` means that the node was started with a value other than the
    * default.
    */
-  readonly source: Scope | 'file' | 'default';
+  readonly source: SettingScope | 'file' | 'default';
   /** The value as text; empty if the setting is not set. */
   readonly value: string;
 }
@@ -33,7 +33,7 @@ export interface SourcedValue {
  */
 export interface DescribedBrokerSetting extends SourcedValue {
   readonly name: string;
-  readonly scope: Scope | 'restart';
+  readonly scope: SettingScope | 'restart';
   readonly meaning: string;
   readonly sources: readonly SourcedValue[];
   readonly brokers: readonly { readonly broker: number; readonly value: string }[];
@@ -60,7 +60,7 @@ export function describeSettings(
   image: BrokerSettingsState & BalancerState & ClusterState,
   id: BrokerId,
 ): readonly DescribedBrokerSetting[] {
-  const { stored, ignored } = settingsAt(configured, image, id);
+  const { stored, ignored } = resolveNodeSettings(configured, image, id);
   const mode = defaultModeOf(image.balancer);
   const undoMs = undoPeriodMs(image, undefined);
   const inFile = textsOf({
@@ -84,8 +84,8 @@ export function describeSettings(
     return {
       name,
       ...(sources[0] ?? file),
-      scope: CHANGEABLE.get(name) ?? 'restart',
-      meaning: SETTING_ROWS[name]?.text ?? '',
+      scope: DYNAMIC_SETTINGS.get(name) ?? 'restart',
+      meaning: SETTING_DEFINITIONS[name]?.text ?? '',
       sources,
       brokers: (id === ALL_BROKERS ? others : []).flatMap(([broker, values]) => {
         const value = values.get(name);
@@ -100,7 +100,7 @@ const textsOf = (config: NodeConfig): ReadonlyMap<string, string> =>
   new Map(
     Object.entries(config).map(([name, value]: [string, Value]) => [
       name,
-      SECRET_SETTINGS.has(name) && value !== '' ? HIDDEN : textOf(value),
+      SECRET_SETTINGS.has(name) && value !== '' ? REDACTED_VALUE : formatSettingValue(value),
     ]),
   );
 
@@ -108,7 +108,7 @@ type Item = string | ListenerAddress | Voter;
 type Value = number | boolean | Item | readonly Item[] | undefined;
 
 /** Formats a setting's value as it is written in a configuration file. */
-export function textOf(value: Value): string {
+export function formatSettingValue(value: Value): string {
   if (value === undefined) return '';
   if (typeof value !== 'object') return String(value);
   if ('listener' in value) {
@@ -116,5 +116,5 @@ export function textOf(value: Value): string {
     return listener === DEFAULT_LISTENER ? address : `${listener}://${address}`;
   }
   if ('id' in value) return `${value.id}@${value.address}`;
-  return value.map(textOf).join(',');
+  return value.map(formatSettingValue).join(',');
 }

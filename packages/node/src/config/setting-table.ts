@@ -8,12 +8,12 @@ import {
 } from '@relevo/controller/cluster/features';
 import { JOURNAL_BYTES } from '@relevo/log/journal/journal';
 import { z } from 'zod';
-import { protocolRows } from './client-protocols.ts';
-import { groupRows } from './group-config.ts';
-import { httpRows } from './http-config.ts';
-import { securityRows } from './security-config.ts';
-import { shareCoordinatorRows } from './share-coordinator-config.ts';
-import { DEFAULT_LISTENER, namedAddresses } from './listener-addresses.ts';
+import { protocolSettingDefinitions } from './client-protocols.ts';
+import { groupSettingDefinitions } from './group-config.ts';
+import { httpSettingDefinitions } from './http-config.ts';
+import { securitySettingDefinitions } from './security-config.ts';
+import { shareCoordinatorSettingDefinitions } from './share-coordinator-config.ts';
+import { DEFAULT_LISTENER, namedAddressesSchema } from './listener-addresses.ts';
 import {
   GIB,
   KIB,
@@ -25,9 +25,9 @@ import {
   oneOf,
   text,
 } from './setting-types.ts';
-import type { SettingRows } from './setting-types.ts';
-import { transactionRows } from './transaction-config.ts';
-import { archiveRows } from './archive-config.ts';
+import type { SettingDefinitions } from './setting-types.ts';
+import { transactionSettingDefinitions } from './transaction-config.ts';
+import { archiveSettingDefinitions } from './archive-config.ts';
 
 const HTTP_ERROR = 'must be host:port, for example 127.0.0.1:9094, or none';
 const httpAddress = z
@@ -103,7 +103,9 @@ export const SETTINGS = {
     ifMissing: 'a data directory used by this node only, for example data/broker-1',
   },
   'listener.grpc': {
-    schema: namedAddresses.default([{ listener: DEFAULT_LISTENER, address: '127.0.0.1:9093' }]),
+    schema: namedAddressesSchema.default([
+      { listener: DEFAULT_LISTENER, address: '127.0.0.1:9093' },
+    ]),
     text:
       'Where gRPC listens, for clients and other nodes: one address, or a named one for each ' +
       'network that callers come from.',
@@ -120,7 +122,7 @@ export const SETTINGS = {
       '`listener.mqtt` only turns MQTT on.',
   },
   'advertised.grpc': {
-    schema: namedAddresses.optional(),
+    schema: namedAddressesSchema.optional(),
     text: 'The address that callers of each listener are told to connect to.',
     defaultText: 'the listen address',
   },
@@ -451,13 +453,13 @@ export const SETTINGS = {
       'written to their segments yet, up to 24 MiB. 0: no journal; each partition syncs its own ' +
       'files.',
   },
-  ...archiveRows,
-  ...groupRows,
-  ...shareCoordinatorRows,
-  ...transactionRows,
-  ...protocolRows,
-  ...securityRows,
-  ...httpRows,
+  ...archiveSettingDefinitions,
+  ...groupSettingDefinitions,
+  ...shareCoordinatorSettingDefinitions,
+  ...transactionSettingDefinitions,
+  ...protocolSettingDefinitions,
+  ...securitySettingDefinitions,
+  ...httpSettingDefinitions,
   'metrics.topics.max': {
     schema: integer(0, 100_000).default(200),
     text:
@@ -473,4 +475,4 @@ export const SETTINGS = {
     schema: boolean.default(false),
     text: 'Human-readable log lines instead of JSON.',
   },
-} satisfies SettingRows;
+} satisfies SettingDefinitions;

@@ -2,7 +2,7 @@
 import { listText } from '@relevo/base/list-text';
 import {
   AmbiguityError,
-  examplesOf,
+  exampleInputsOf,
   parseNumber,
   parseQuantity,
   unitOfSetting,
@@ -10,7 +10,7 @@ import {
 import { z } from 'zod';
 
 /** Setting definitions by name. The config types, descriptions and docs/reference/settings.md are derived from them. */
-export type SettingRows = Readonly<Record<string, SettingRow>>;
+export type SettingDefinitions = Readonly<Record<string, SettingRow>>;
 
 interface SettingRow {
   /** The setting's type, check and default. */
@@ -22,7 +22,7 @@ interface SettingRow {
   /** Advice on what value to choose, for the error message when this required setting is missing. */
   readonly ifMissing?: string;
   /** Whether the setting can be changed at run time per broker, or only cluster-wide. If absent, it needs a restart. */
-  readonly scope?: Scope;
+  readonly scope?: SettingScope;
 }
 
 /**
@@ -30,11 +30,13 @@ interface SettingRow {
  * `cluster`: only for the cluster, because the controller uses the setting, or because all nodes
  * must agree, as on the limits of a group whose coordinator may move.
  */
-export type Scope = 'broker' | 'cluster';
+export type SettingScope = 'broker' | 'cluster';
 
 /** The parsed values of the settings in `Rows`, by name. */
-export type ValuesOf<Rows extends SettingRows> = Frozen<z.output<z.ZodObject<Schemas<Rows>>>>;
-type Schemas<Rows extends SettingRows> = { [Name in keyof Rows]: Rows[Name]['schema'] };
+export type SettingValues<Rows extends SettingDefinitions> = Frozen<
+  z.output<z.ZodObject<Schemas<Rows>>>
+>;
+type Schemas<Rows extends SettingDefinitions> = { [Name in keyof Rows]: Rows[Name]['schema'] };
 type Frozen<Values> = { readonly [Name in keyof Values]: Readonly<Values[Name]> };
 
 export const KIB = 1024;
@@ -85,11 +87,11 @@ export const boolean: z.ZodType<boolean> = z.preprocess(
 );
 
 /** Returns the schema of each setting. Durations and sizes also accept units, as in `7d` or `1GiB`. */
-export function schemasOf<Rows extends SettingRows>(rows: Rows): Schemas<Rows> {
+export function settingSchemas<Rows extends SettingDefinitions>(rows: Rows): Schemas<Rows> {
   const entries = Object.entries(rows).map(([name, { schema }]) => {
     const unit = unitOfSetting(name);
     if (unit === undefined) return [name, schema];
-    const error = `must be a whole number, or ${examplesOf(unit)}`;
+    const error = `must be a whole number, or ${exampleInputsOf(unit)}`;
     return [name, numeric((given) => parseQuantity(given, unit), schema, error)];
   });
   return Object.fromEntries(entries) as Schemas<Rows>;

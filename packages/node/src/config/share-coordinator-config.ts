@@ -1,9 +1,9 @@
 /** The settings of share coordinators. They have Kafka's names if Kafka has them. */
 import { PARTITIONS_PER_TOPIC_MAX } from '@relevo/controller/topics/topic-commands';
 import { GIB, KIB, MIB, integer, milliseconds } from './setting-types.ts';
-import type { SettingRows } from './setting-types.ts';
+import type { SettingDefinitions } from './setting-types.ts';
 
-export const shareCoordinatorRows = {
+export const shareCoordinatorSettingDefinitions = {
   'share.coordinator.state.topic.num.partitions': {
     schema: integer(1, PARTITIONS_PER_TOPIC_MAX).default(3),
     text:
@@ -36,4 +36,4 @@ export const shareCoordinatorRows = {
       'The memory for the names of jobs in each of the three partitions of `__relevo_idempotency`. ' +
       'Above it, new names are refused.',
   },
-} satisfies SettingRows;
+} satisfies SettingDefinitions;

@@ -1,11 +1,11 @@
 /** The settings of producers and transactions. They have Kafka's names if Kafka has them. */
 import { PARTITIONS_PER_TOPIC_MAX } from '@relevo/controller/topics/topic-commands';
 import { GIB, KIB, MIB, integer } from './setting-types.ts';
-import type { SettingRows } from './setting-types.ts';
+import type { SettingDefinitions } from './setting-types.ts';
 
 const INT32_MAX = 2 ** 31 - 1;
 
-export const transactionRows = {
+export const transactionSettingDefinitions = {
   'producer.id.expiration.ms': {
     schema: integer(1000, INT32_MAX).default(86_400_000),
     text:
@@ -59,4 +59,4 @@ export const transactionRows = {
       'The maximum number of transactional ids in one partition of `__transaction_state`. New ids ' +
       'above it are refused.',
   },
-} satisfies SettingRows;
+} satisfies SettingDefinitions;

@@ -7,12 +7,12 @@ import type { Route } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { reasonsNotToStop } from '@relevo/controller/balancer/can-stop';
 import { cannotDecommission, checkDecommission } from '@relevo/controller/balancer/decommission';
-import { EVEN } from '@relevo/controller/balancer/plan';
+import { TARGET_TOLERANCES } from '@relevo/controller/balancer/plan';
 import type { PlannedMove } from '@relevo/controller/balancer/plan';
 import { registeredBroker } from '@relevo/controller/brokers/broker-removal';
 import { BY_OPERATOR } from '@relevo/controller/brokers/degradation';
 import { checkMoveLimit, checkMovesLevel } from '@relevo/controller/moves/move-commands';
-import { expectedMs } from '@relevo/controller/moves/move-estimate';
+import { estimateMovesMs } from '@relevo/controller/moves/move-estimate';
 import type { Move } from '@relevo/controller/parts/assignment';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
@@ -25,10 +25,10 @@ import type {
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { QuorumView } from '../metadata/cluster-description.ts';
 import { VOTER_TIMEOUT_MS } from '@relevo/quorum/member-upkeep';
-import { Balancer, bytesOf } from './balancer.ts';
+import { Balancer, bytesToMove } from './balancer.ts';
 import type { BalancerDeps, BalancerStatus } from './balancer.ts';
-import { notController } from './controller-errors.ts';
-import type { Duty } from './controller-service.ts';
+import { notControllerError } from './controller-errors.ts';
+import type { ActiveControllerTask } from './controller-service.ts';
 
 /**
  * How long a call waits for the brokers' load reports. A new controller has them after a second or
@@ -39,7 +39,7 @@ const REPORTS_LOOK_MS = 100;
 /** The most admin calls that may wait for their turn to use the planner. */
 const WAITING_MAX = 32;
 
-export interface BalancerCallsDeps extends BalancerDeps {
+export interface BalancerAdminDeps extends BalancerDeps {
   /** Resolves when a majority has confirmed that this node is still the active controller. */
   readonly confirmed: () => Promise<void>;
   readonly quorum: () => QuorumView;
@@ -48,13 +48,13 @@ export interface BalancerCallsDeps extends BalancerDeps {
   readonly topicDefaults: TopicSettings;
 }
 
-export class BalancerCalls implements Duty {
-  readonly #deps: BalancerCallsDeps;
+export class BalancerAdmin implements ActiveControllerTask {
+  readonly #deps: BalancerAdminDeps;
   #balancer: Balancer | undefined;
   #last: Promise<unknown> = Promise.resolve();
   #waiting = 0;
 
-  constructor(deps: BalancerCallsDeps) {
+  constructor(deps: BalancerAdminDeps) {
     this.#deps = deps;
   }
 
@@ -72,18 +72,20 @@ export class BalancerCalls implements Duty {
   }
 
   status(): BalancerStatus {
-    if (this.#balancer === undefined) throw notController(undefined);
+    if (this.#balancer === undefined) throw notControllerError(undefined);
     return this.#balancer.status();
   }
 
   routes(): Route[] {
     return [
-      route(methods.rebalance, (request) => this.#inTurn((one) => this.#rebalance(one, request))),
+      route(methods.rebalance, (request) =>
+        this.#serialized((one) => this.#rebalance(one, request)),
+      ),
       route(methods.decommissionBroker, (request) =>
-        this.#inTurn((balancer) => this.#decommission(balancer, request)),
+        this.#serialized((balancer) => this.#decommission(balancer, request)),
       ),
       route(methods.planDecommission, (request) =>
-        this.#inTurn((balancer) =>
+        this.#serialized((balancer) =>
           this.#decommission(balancer, { ...request, cancel: false }, { isDryRun: true }),
         ),
       ),
@@ -103,7 +105,7 @@ export class BalancerCalls implements Duty {
    * Runs calls to the balancer one at a time. Otherwise two concurrent decommissions could each
    * plan to move replicas to the broker that the other one removes.
    */
-  async #inTurn(call: (balancer: Balancer) => Promise<MovePlan>): Promise<MovePlan> {
+  async #serialized(call: (balancer: Balancer) => Promise<MovePlan>): Promise<MovePlan> {
     const { confirmed, image, clock, timers } = this.#deps;
     if (this.#waiting >= WAITING_MAX) {
       throw new ApiError(
@@ -118,7 +120,7 @@ export class BalancerCalls implements Duty {
       while (this.#balancer?.hasReports() === false && clock.monotonicMs() < endMs) {
         await sleep(timers, REPORTS_LOOK_MS);
       }
-      if (this.#balancer === undefined) throw notController(undefined);
+      if (this.#balancer === undefined) throw notControllerError(undefined);
       return call(this.#balancer);
     });
     this.#waiting++;
@@ -146,7 +148,10 @@ export class BalancerCalls implements Duty {
         'balancer.mode is auto, so another rebalance may start: set it to suggest or off';
       return planOf([], balancer.mode === 'auto' ? [again] : []);
     }
-    const { moves, obstacles, notes } = await balancer.plan({ rebuilds: true, tolerances: EVEN });
+    const { moves, obstacles, notes } = await balancer.plan({
+      rebuilds: true,
+      tolerances: TARGET_TOLERANCES,
+    });
     const running = balancer.queue.running.size;
     if (execute && moves.length + running > 0) {
       const change = { rebalance: 'requested', bytesPerSecond } as const;
@@ -273,7 +278,7 @@ export class BalancerCalls implements Duty {
 
 const planOf = (moves: readonly PlannedMove[], notes: readonly string[], limit = 0): MovePlan => ({
   moves,
-  bytes: bytesOf(moves),
-  expectedMs: expectedMs(moves, limit),
+  bytes: bytesToMove(moves),
+  expectedMs: estimateMovesMs(moves, limit),
   notes,
 });

@@ -8,15 +8,15 @@ import type { Random, Route } from '@relevo/base/ports';
 import type { ClusterLoad } from '@relevo/controller/brokers/cluster-load';
 import type { MoveLimit } from '@relevo/controller/commands';
 import type { ClusterImage } from '@relevo/controller/image';
-import { expectedMs } from '@relevo/controller/moves/move-estimate';
+import { estimateMovesMs } from '@relevo/controller/moves/move-estimate';
 import { progressOfMoves } from '@relevo/controller/moves/move-progress';
 import { topicNamed } from '@relevo/controller/refusals';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import { labelOf } from '@relevo/controller/metadata/topic-image';
+import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import { listMovesResponse, runningMove } from '@relevo/rpc/gen/client/moves';
 import type { ListMovesResponse } from '@relevo/rpc/gen/client/moves';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
-import type { BalancerCalls } from './admin-balancer.ts';
+import type { BalancerAdmin } from './admin-balancer.ts';
 import type { ControllerService } from './controller-service.ts';
 
 export interface MoveRoutesDeps {
@@ -25,7 +25,7 @@ export interface MoveRoutesDeps {
    * Carries out a controller command. Rejects with NOT_CONTROLLER if this controller is not active.
    */
   readonly execute: ControllerService['execute'];
-  readonly balancer: BalancerCalls;
+  readonly balancer: BalancerAdmin;
   /**
    * Asks a majority of the voters to confirm that this node is still the active controller. Rejects
    * with NOT_CONTROLLER if it is not.
@@ -68,7 +68,7 @@ export function moveRoutes(deps: MoveRoutesDeps): Route[] {
       return {
         moves: planned,
         bytes: planned.reduce((sum, { bytes }) => sum + bytes, 0),
-        expectedMs: expectedMs(planned, bytesPerSecond),
+        expectedMs: estimateMovesMs(planned, bytesPerSecond),
         notes: [],
       };
     }),
@@ -89,7 +89,9 @@ function listMoves(deps: MoveRoutesDeps, topics: readonly string[]): ListMovesRe
   });
   return listMovesResponse({
     ...status,
-    moves: moves.map((each) => runningMove({ ...each, ...each.move, topic: labelOf(each.topic) })),
+    moves: moves.map((each) =>
+      runningMove({ ...each, ...each.move, topic: topicLabelOf(each.topic) }),
+    ),
     remainingMs,
   });
 }

@@ -9,7 +9,7 @@ import type { Route, Timers } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { isSecurityRecord } from '@relevo/controller/parts/security';
 import { ControllerAdminService } from '@relevo/rpc/gen/cluster/controller-admin';
-import { decodeRecords, validateData } from '../metadata/record-codec.ts';
+import { decodeRecords, validateEntryData } from '../metadata/record-codec.ts';
 import type { MoveRoutesDeps } from './admin-moves.ts';
 
 /**
@@ -34,7 +34,7 @@ export const securityRoute = ({
 }: SecurityRouteDeps): Route =>
   route(ControllerAdminService.alterSecurity, async (request) => {
     const records =
-      validateData(request.records) === undefined ? decodeRecords(request.records) : undefined;
+      validateEntryData(request.records) === undefined ? decodeRecords(request.records) : undefined;
     if (!records?.every(isSecurityRecord))
       throw new ApiError('INVALID_REQUEST', 'these are no records of users, rights or quotas');
     await execute({ kind: 'alterSecurity', id: request.id, records });

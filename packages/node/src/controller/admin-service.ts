@@ -30,7 +30,7 @@ import {
   type NamedTopicCreation,
 } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { NodeConfig } from '../config/node-config.ts';
-import { checkTogether, checkedChange } from '../config/setting-checks.ts';
+import { checkNoSettingConflicts, validateSettingsChange } from '../config/setting-checks.ts';
 import {
   describeCluster,
   type FeatureDescription,
@@ -166,10 +166,10 @@ export class ControllerAdmin {
     const change = { ...request, brokerId: brokerId(request.brokerId ?? ALL_BROKERS) };
     await execute({
       kind: 'alterBrokerSettings',
-      ...checkedChange(change, image()),
+      ...validateSettingsChange(change, image()),
       validateOnly: request.validateOnly,
       controllers: [...quorum().voters, ...quorum().observers].map(({ id }) => id),
-      check: (before, after) => checkTogether(config, before, after),
+      check: (before, after) => checkNoSettingConflicts(config, before, after),
     });
     return { index: image().index };
   }

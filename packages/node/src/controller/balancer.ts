@@ -18,15 +18,20 @@ import type { Ports, TimerHandle } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { MoveQueue } from '@relevo/controller/balancer/move-queue';
 import {
-  EVEN,
-  EVEN_ENOUGH,
-  isBalancers,
-  plan,
-  roughLoadOf,
+  TARGET_TOLERANCES,
+  TRIGGER_TOLERANCES,
+  isBalancerMove,
+  planBalancing,
+  roundedLoadOf,
 } from '@relevo/controller/balancer/plan';
-import type { Obstacle, Plan, PlanRequest, PlannedMove } from '@relevo/controller/balancer/plan';
-import { Presence } from '@relevo/controller/balancer/presence';
-import type { Absences } from '@relevo/controller/balancer/presence';
+import type {
+  EvacuationObstacle,
+  BalancingPlan,
+  PlanRequest,
+  PlannedMove,
+} from '@relevo/controller/balancer/plan';
+import { BrokerPresence } from '@relevo/controller/balancer/presence';
+import type { OfflineBrokers } from '@relevo/controller/balancer/presence';
 import type { ClusterLoad } from '@relevo/controller/brokers/cluster-load';
 import type { MoveLimit } from '@relevo/controller/commands';
 import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/cluster/features';
@@ -39,7 +44,7 @@ import type { MetadataDelta } from '@relevo/controller/replay';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type { NodeSettings } from '../config/node-settings.ts';
 import type { VoterChanges } from './voter-changes.ts';
-import { isNotController, notController } from './controller-errors.ts';
+import { isNotController, notControllerError } from './controller-errors.ts';
 import type { ControllerService } from './controller-service.ts';
 
 const ROUND_GAP_MS = 500;
@@ -91,20 +96,20 @@ export interface BalancerStatus {
 export class Balancer {
   readonly queue: MoveQueue;
   readonly #deps: BalancerDeps;
-  readonly #presence: Presence;
+  readonly #presence: BrokerPresence;
   /**
    * The `balancer.mode` and the brokers' states when the current plan was made, as JSON. The plan
    * is discarded if they change.
    */
-  #premises = '';
+  #planInputs = '';
   #planAtMs = 0;
   /** A fingerprint of the metadata and disk usage when a rebalance was last found to be unnecessary. */
-  #reviewed = '';
+  #lastFingerprint = '';
   /** Counts the metadata changes that affect balancing, so that planning can be skipped if there were none. */
   #changes = 0;
-  #obstacles: readonly Obstacle[] = [];
+  #blockers: readonly EvacuationObstacle[] = [];
   /** The last logged message of each kind, such as `obstacles`, so that the same message is not logged again. */
-  readonly #said = new Map<string, string>();
+  readonly #lastLogged = new Map<string, string>();
   readonly #emptySinceMs = new Map<BrokerId, number>();
   #isChangingVoters = false;
   /** The timer for the balancer's next run; undefined during a run. */
@@ -115,7 +120,7 @@ export class Balancer {
   constructor(deps: BalancerDeps) {
     this.#deps = deps;
     this.queue = new MoveQueue(deps.image());
-    this.#presence = new Presence(deps.image(), deps.clock.monotonicMs());
+    this.#presence = new BrokerPresence(deps.image(), deps.clock.monotonicMs());
     this.#schedule();
   }
 
@@ -152,7 +157,7 @@ export class Balancer {
     return settings.current['balancer.mode'] ?? defaultModeOf(image().balancer);
   }
 
-  absences(): Absences {
+  absences(): OfflineBrokers {
     const { image, settings, clock } = this.#deps;
     const delayMs = settings.current['balancer.lost.broker.delay.ms'];
     return this.#presence.absences(image(), delayMs, clock.monotonicMs());
@@ -178,13 +183,13 @@ export class Balancer {
       rebalancing: balancer.rebalance !== 'none',
       balancerMode: this.mode,
       waiting: waiting.length,
-      waitingBytes: bytesOf(waiting),
+      waitingBytes: bytesToMove(waiting),
       decommissions: [...decommissioning].map((brokerId) => {
         const replicas = this.#presence.replicasOn(brokerId);
         const stalled =
           replicas === 0
             ? this.#deps.votes().problemWithHandOver(brokerId, decommissioning)
-            : this.#obstacles.find((one) => one.brokerId === brokerId)?.text;
+            : this.#blockers.find((one) => one.brokerId === brokerId)?.text;
         return { brokerId, replicas, stalled: stalled ?? '' };
       }),
     };
@@ -205,12 +210,12 @@ export class Balancer {
    */
   async plan(
     request: Pick<PlanRequest, 'rebuilds' | 'tolerances'> & Partial<PlanRequest>,
-  ): Promise<Plan> {
+  ): Promise<BalancingPlan> {
     const { load, timers, topicDefaults } = this.#deps;
     const image = this.#deps.image();
     const { lost, areMany } = this.absences();
     const { decommissioning } = image;
-    const steps = plan({
+    const steps = planBalancing({
       image,
       load,
       topicDefaults,
@@ -219,7 +224,7 @@ export class Balancer {
       ...request,
     });
     for (let taken = 0, next = steps.next(); ; next = steps.next()) {
-      if (this.#isStopped) throw notController(undefined);
+      if (this.#isStopped) throw notControllerError(undefined);
       if (next.done === true) return next.value;
       if ((taken += next.value) < SLICE_STEPS) continue;
       taken = 0;
@@ -263,8 +268,8 @@ export class Balancer {
       areMany,
       isCalm,
     ]);
-    if (premises !== this.#premises) {
-      this.#premises = premises;
+    if (premises !== this.#planInputs) {
+      this.#planInputs = premises;
       this.queue.waiting = [];
       this.#planAtMs = 0;
     }
@@ -289,33 +294,35 @@ export class Balancer {
     const rebuilds = mode === 'auto' || isRebalancing;
     const { moves, obstacles } =
       balances || decommissioning.size + balancer.lost.length > 0
-        ? await this.plan({ rebuilds, tolerances: balances ? EVEN : undefined })
+        ? await this.plan({ rebuilds, tolerances: balances ? TARGET_TOLERANCES : undefined })
         : { moves: [], obstacles: [] };
     queue.waiting = moves;
-    this.#obstacles = obstacles.filter(({ kind }) => kind !== 'racks');
-    const stuck = this.#obstacles
+    this.#blockers = obstacles.filter(({ kind }) => kind !== 'racks');
+    const stuck = this.#blockers
       .map(({ brokerId, text }) => `broker ${brokerId}: ${text}`)
       .join('; ');
-    if (this.#isNews('obstacles', stuck))
+    if (this.#isNewMessage('obstacles', stuck))
       this.#deps.logger.warn('replicas cannot move', { why: stuck });
     if (moves.length > 0) this.#deps.logger.info('the balancer moves replicas', summaryOf(moves));
     if (moves.length + queue.running.size > 0 || !isCalm) return;
     if (isRebalancing) return this.#rebalance('none');
     if (mode === 'off') return;
     const { load, topicDefaults } = this.#deps;
-    const loads = serving.map((id) => roughLoadOf(load.broker(id)));
-    const inputs = JSON.stringify([this.#changes, this.#premises, topicDefaults, loads]);
-    if (inputs === this.#reviewed) return;
+    const loads = serving.map((id) => roundedLoadOf(load.broker(id)));
+    const inputs = JSON.stringify([this.#changes, this.#planInputs, topicDefaults, loads]);
+    if (inputs === this.#lastFingerprint) return;
 
     // If a broker has no replicas, as when it is new, tolerate less imbalance in replica counts
     // than usual. Otherwise the cluster might count as balanced, and that broker would stay empty.
     const isNew = (id: BrokerId): boolean => this.#presence.replicasOn(id) === 0;
-    const tolerances = serving.some(isNew) ? { ...EVEN_ENOUGH, count: EVEN.count } : EVEN_ENOUGH;
+    const tolerances = serving.some(isNew)
+      ? { ...TRIGGER_TOLERANCES, count: TARGET_TOLERANCES.count }
+      : TRIGGER_TOLERANCES;
     const wanted = (await this.plan({ rebuilds: true, tolerances })).moves;
     if (mode === 'auto' && wanted.length > 0) return this.#rebalance('automatic');
-    this.#reviewed = inputs;
+    this.#lastFingerprint = inputs;
     const { reasons } = summaryOf(wanted);
-    if (!this.#isNews('suggestion', reasons.join())) return;
+    if (!this.#isNewMessage('suggestion', reasons.join())) return;
     const advice = 'see the moves with "relevo cluster rebalance", and start them with --execute';
     this.#deps.logger.info('the balancer suggests moves', { reasons, do: advice });
   }
@@ -328,7 +335,7 @@ export class Balancer {
       const move = image.storedTopics.get(topicId)?.partitions[partition]?.move;
       // If the balancer changes the target of a reassignment that a user started, the reassignment
       // keeps its original reason and rate limit.
-      const users = move !== undefined && !isBalancers(move) ? move : undefined;
+      const users = move !== undefined && !isBalancerMove(move) ? move : undefined;
       await execute({
         kind: 'alterMoves',
         partitions: [{ topicId, topic, partition, replicas: to, reason: users?.reason ?? reason }],
@@ -384,9 +391,9 @@ export class Balancer {
     await this.#deps.execute({ kind: 'alterBalancer', change, ifRebalance });
   }
 
-  #isNews(subject: string, text: string): boolean {
-    const isSame = text === (this.#said.get(subject) ?? '');
-    this.#said.set(subject, text);
+  #isNewMessage(subject: string, text: string): boolean {
+    const isSame = text === (this.#lastLogged.get(subject) ?? '');
+    this.#lastLogged.set(subject, text);
     return !isSame && text !== '';
   }
 
@@ -401,13 +408,13 @@ export class Balancer {
   }
 }
 
-export const bytesOf = (moves: readonly PlannedMove[]): number =>
+export const bytesToMove = (moves: readonly PlannedMove[]): number =>
   moves.reduce((sum, { bytes }) => sum + bytes, 0);
 
 const summaryOf = (
   moves: readonly PlannedMove[],
 ): { moves: number; bytes: number; reasons: string[] } => ({
   moves: moves.length,
-  bytes: bytesOf(moves),
+  bytes: bytesToMove(moves),
   reasons: [...new Set(moves.map(({ reason }) => reason))].sort(),
 });

@@ -8,9 +8,9 @@ import { degradedBrokers } from '@relevo/controller/brokers/degradation';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MoveProgress } from '@relevo/controller/moves/move-progress';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import { clusterTotals, type ClusterTotals } from '../metadata/cluster-totals.ts';
+import { partitionHealthCounts, type PartitionHealthCounts } from '../metadata/cluster-totals.ts';
 
-interface Figures extends ClusterTotals {
+interface Figures extends PartitionHealthCounts {
   readonly brokers: number;
   readonly fenced: number;
   readonly degraded: number;
@@ -67,7 +67,7 @@ export interface ClusterMetricsOptions {
   readonly image: () => ClusterImage | undefined;
 }
 
-export function exposeCluster(metrics: Metrics, options: ClusterMetricsOptions): void {
+export function registerClusterMetrics(metrics: Metrics, options: ClusterMetricsOptions): void {
   let counted: { readonly image: ClusterImage; readonly figures: Figures } | undefined;
   const figures = (): Figures => {
     const image = options.image();
@@ -97,7 +97,10 @@ interface MoveFigures {
  * progress changes while the image does not. `active` returns undefined unless this node is the
  * active controller.
  */
-export function exposeMoves(metrics: Metrics, active: () => MoveFigures | undefined): void {
+export function registerReassignmentMetrics(
+  metrics: Metrics,
+  active: () => MoveFigures | undefined,
+): void {
   const measure = (name: string, help: string, of: (figures: MoveFigures) => number): void =>
     metrics.measure(name, `${help}, ${WHOSE}.`, () => {
       const figures = active();
@@ -130,7 +133,7 @@ function count(image: ClusterImage, topicDefaults: TopicSettings): Figures {
   let fenced = 0;
   for (const broker of image.brokers.values()) if (broker.fenced) fenced++;
   return {
-    ...clusterTotals(image, topicDefaults),
+    ...partitionHealthCounts(image, topicDefaults),
     brokers: image.brokers.size,
     fenced,
     degraded: degradedBrokers(image).length,

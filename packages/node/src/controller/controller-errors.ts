@@ -7,7 +7,7 @@ import { RpcError } from '@relevo/base/ports';
 import { ErrorDetailCodec } from '@relevo/rpc/gen/common/errors';
 import type { ControllerInfo } from '../metadata/metadata-publisher.ts';
 
-export function notController(known: ControllerInfo | undefined): RpcError {
+export function notControllerError(known: ControllerInfo | undefined): RpcError {
   const detail = ErrorDetailCodec.encode({
     code: ERRORS.NOT_CONTROLLER.number,
     currentLeader:

@@ -57,21 +57,21 @@ import type { QuorumMembers } from '@relevo/rpc/gen/cluster/discovery';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { FeatureDescription } from '../metadata/cluster-description.ts';
 import type { CommittedEntry, MetadataPublisher } from '../metadata/metadata-publisher.ts';
-import { encodeRecords, encodeSnapshotInTurns } from '../metadata/record-codec.ts';
+import { encodeRecords, encodeSnapshotYielding } from '../metadata/record-codec.ts';
 import { featuresFromWire } from '../metadata/supported-features.ts';
-import { exposeCluster } from './cluster-metrics.ts';
-import { isNotController, notController } from './controller-errors.ts';
-import { checkSpeaksFor } from '@relevo/base/node-caller';
-import type { Degradations } from './degradations.ts';
-import { EventLog } from './event-log.ts';
+import { registerClusterMetrics } from './cluster-metrics.ts';
+import { isNotController, notControllerError } from './controller-errors.ts';
+import { checkCallerIsNode } from '@relevo/base/node-caller';
+import type { SlowBrokerDetector } from './degradations.ts';
+import { ControllerEventLogger } from './event-log.ts';
 import { FeatureUpgrades } from './feature-upgrades.ts';
-import { FirstElections } from './first-elections.ts';
+import { InitialLeaderElections } from './first-elections.ts';
 import { MetadataStreams } from './metadata-streams.ts';
-import { Proposals } from './proposals.ts';
-import { SessionStreams } from './session-streams.ts';
+import { MetadataProposals } from './proposals.ts';
+import { BrokerHeartbeatStreams } from './session-streams.ts';
 
 /** This node's view of who leads the controller quorum, and in which Raft term. */
-export interface Leadership {
+export interface ControllerLeadership {
   readonly isLeader: boolean;
   readonly term: Term;
   /** The leader of the quorum; undefined if none is known. */
@@ -86,9 +86,9 @@ export interface ControllerServiceDeps extends LocalHealthDeps {
   readonly metrics: Metrics;
   readonly publisher: MetadataPublisher;
   /** The balancer, which runs while this controller is active. Default: none. */
-  readonly balancer?: Duty;
+  readonly balancer?: ActiveControllerTask;
   /** Detects slow brokers from their heartbeats, and moves leadership away from them. Default: no detection. */
-  readonly degradations?: Degradations;
+  readonly degradations?: SlowBrokerDetector;
   /**
    * Appends an entry to the Raft log, and resolves once it is committed and applied. If its outcome
    * becomes unknown, as after a loss of leadership, this and all later pending appends reject.
@@ -127,7 +127,7 @@ export interface ControllerServiceOptions {
 }
 
 /** Work that only the active controller does. */
-export interface Duty {
+export interface ActiveControllerTask {
   takeOver(): void;
   /** Called with each committed metadata change while this node is the active controller. */
   observe(delta: MetadataDelta): void;
@@ -148,18 +148,18 @@ type State =
 export class ControllerService {
   readonly #deps: ControllerServiceDeps;
   readonly #options: ControllerServiceOptions;
-  readonly #proposals: Proposals;
-  readonly #sessions: SessionStreams;
+  readonly #proposals: MetadataProposals;
+  readonly #sessions: BrokerHeartbeatStreams;
   readonly #streams: MetadataStreams;
-  readonly #events: EventLog;
-  readonly #handBack: HandBackSchedule;
-  readonly #firstElections: FirstElections;
+  readonly #events: ControllerEventLogger;
+  readonly #preferredElections: HandBackSchedule;
+  readonly #firstElections: InitialLeaderElections;
   readonly #featureUpgrades: FeatureUpgrades;
   readonly #activeGauge: Gauge;
   #state: State = { name: 'standby' };
-  #leadership: Leadership | undefined;
-  #handBackTimer: TimerHandle | undefined;
-  #handingBack = false;
+  #leadership: ControllerLeadership | undefined;
+  #preferredElectionTimer: TimerHandle | undefined;
+  #electingPreferred = false;
   #closed = false;
   #mayLackEpochs: boolean;
 
@@ -168,8 +168,8 @@ export class ControllerService {
     this.#deps = deps;
     this.#options = options;
     this.#mayLackEpochs = options.isForcedCluster === true;
-    this.#events = new EventLog(deps);
-    this.#proposals = new Proposals({
+    this.#events = new ControllerEventLogger(deps);
+    this.#proposals = new MetadataProposals({
       timers,
       propose,
       confirm,
@@ -177,7 +177,7 @@ export class ControllerService {
       committed: () => publisher.image(),
       lost: (reason) => this.#lost(reason),
     });
-    this.#sessions = new SessionStreams(
+    this.#sessions = new BrokerHeartbeatStreams(
       {
         ...deps,
         proposals: this.#proposals,
@@ -187,14 +187,14 @@ export class ControllerService {
       options,
     );
     this.#streams = new MetadataStreams({ ...deps, clusterId: options.clusterId });
-    this.#handBack = new HandBackSchedule(
+    this.#preferredElections = new HandBackSchedule(
       {
         ...DEFAULT_HAND_BACK,
         delayMs: options.handBackDelayMs,
       },
       options.defaults.topic,
     );
-    this.#firstElections = new FirstElections({ ...deps, proposals: this.#proposals });
+    this.#firstElections = new InitialLeaderElections({ ...deps, proposals: this.#proposals });
     this.#featureUpgrades = new FeatureUpgrades(
       {
         ...deps,
@@ -209,7 +209,7 @@ export class ControllerService {
       '1 on the node that is the active controller, else 0',
     );
     this.#activeGauge.set(0);
-    exposeCluster(metrics, {
+    registerClusterMetrics(metrics, {
       topicDefaults: options.defaults.topic,
       image: () => (this.isActive() ? publisher.image() : undefined),
     });
@@ -220,8 +220,8 @@ export class ControllerService {
       this.#firstElections.observe(delta);
       deps.balancer?.observe(delta);
       deps.degradations?.observe(delta);
-      this.#handBack.observe(delta, image, deps.clock.monotonicMs());
-      this.#scheduleHandBack();
+      this.#preferredElections.observe(delta, image, deps.clock.monotonicMs());
+      this.#schedulePreferredElection();
     });
     publisher.onController(() => this.#streams.controllerChanged());
   }
@@ -230,7 +230,7 @@ export class ControllerService {
 
   onCommitted(entries: readonly CommittedEntry[]): void {
     // Skip entries that are already applied. A node with a slow disk gets them twice: first
-    // straight from the active controller (`MetadataBypass`), and then from Raft.
+    // straight from the active controller (`DirectMetadataFetcher`), and then from Raft.
     const fresh = entries.filter(({ index }) => index > this.#deps.publisher.image().index);
     this.#deps.publisher.applyCommitted(fresh);
     this.#streams.committed(fresh);
@@ -248,10 +248,10 @@ export class ControllerService {
 
   /** A snapshot of everything committed and applied. */
   takeSnapshot(): Uint8Array | Promise<Uint8Array> {
-    return encodeSnapshotInTurns(this.#deps.publisher.image(), this.#deps.timers);
+    return encodeSnapshotYielding(this.#deps.publisher.image(), this.#deps.timers);
   }
 
-  onLeadership(leadership: Leadership): void {
+  onLeadership(leadership: ControllerLeadership): void {
     const { leaderId, term, isLeader } = leadership;
     this.#leadership = leadership;
     const address = leaderId === undefined ? undefined : this.#options.controllers().get(leaderId);
@@ -312,7 +312,7 @@ export class ControllerService {
 
   /** Returns the brokers that have reported a new IP address, for which DNS may still give the old one. */
   addressesPending(): ReadonlySet<BrokerId> {
-    return this.#handBack.held;
+    return this.#preferredElections.suspendedBrokers;
   }
 
   routes(): Route[] {
@@ -320,7 +320,7 @@ export class ControllerService {
       route(methods.registerBroker, (request, caller) => this.#register(request, caller)),
       route(methods.session, (stream, caller) => this.#session(stream, caller)),
       route(methods.alterPartitions, async (request, caller) => {
-        checkSpeaksFor(caller, request.brokerId);
+        checkCallerIsNode(caller, request.brokerId);
         const { partitions } = await this.execute({
           kind: 'alterPartitions',
           ...named(request),
@@ -334,7 +334,7 @@ export class ControllerService {
         });
       }),
       route(methods.reportReplicas, async (request, caller) => {
-        checkSpeaksFor(caller, request.brokerId);
+        checkCallerIsNode(caller, request.brokerId);
         return reportReplicasResponse(
           await this.execute({
             kind: 'reportReplicas',
@@ -354,13 +354,13 @@ export class ControllerService {
         );
       }),
       route(methods.allocateProducerIds, async (request, caller) => {
-        checkSpeaksFor(caller, request.brokerId);
+        checkCallerIsNode(caller, request.brokerId);
         return allocateProducerIdsResponse(
           await this.execute({ kind: 'allocateProducerIds', ...named(request) }),
         );
       }),
       route(methods.followMetadata, (request, stream, caller) => {
-        checkSpeaksFor(caller, request.brokerId);
+        checkCallerIsNode(caller, request.brokerId);
         return this.#streams.follow(request, stream);
       }),
     ];
@@ -413,8 +413,8 @@ export class ControllerService {
     const image = publisher.image();
     logger.info('became the active controller', { term, index: image.index });
     this.#sessions.activate();
-    this.#handBack.takeOver(image, this.#deps.clock.monotonicMs());
-    this.#scheduleHandBack();
+    this.#preferredElections.onBecomeActive(image, this.#deps.clock.monotonicMs());
+    this.#schedulePreferredElection();
     this.#firstElections.takeOver(image);
     this.#featureUpgrades.takeOver();
     this.#deps.balancer?.takeOver();
@@ -430,21 +430,21 @@ export class ControllerService {
 
   #refusal(): Error {
     const known = this.#deps.publisher.controller();
-    return notController(known?.id === this.#options.nodeId ? undefined : known);
+    return notControllerError(known?.id === this.#options.nodeId ? undefined : known);
   }
 
   #stepDown(reason: string): void {
     const was = this.#state;
     this.#state = { name: 'standby' };
     this.#activeGauge.set(0);
-    this.#handBackTimer?.cancel();
-    this.#handBackTimer = undefined;
-    this.#handingBack = false;
+    this.#preferredElectionTimer?.cancel();
+    this.#preferredElectionTimer = undefined;
+    this.#electingPreferred = false;
     this.#firstElections.stop();
     this.#featureUpgrades.stop();
     this.#deps.balancer?.stop();
     this.#proposals.end(reason);
-    this.#sessions.deactivate(() => notController(this.#deps.publisher.controller()));
+    this.#sessions.deactivate(() => notControllerError(this.#deps.publisher.controller()));
     if (was.name === 'active') {
       this.#deps.logger.info('no longer the active controller', { term: was.term, reason });
     }
@@ -473,7 +473,7 @@ export class ControllerService {
     request: RegisterBrokerRequest,
     caller: CallContext,
   ): Promise<{ readonly brokerEpoch: number }> {
-    checkSpeaksFor(caller, request.brokerId);
+    checkCallerIsNode(caller, request.brokerId);
     const id = checked('broker_id', () => realBroker(request.brokerId));
     const problem = validateRegistration(request);
     if (problem !== undefined) throw new ApiError('INVALID_REQUEST', `broker ${id}: ${problem}`);
@@ -500,7 +500,7 @@ export class ControllerService {
     const events = this.#sessions.open(stream);
     return {
       onMessage: (heartbeat) => {
-        checkSpeaksFor(caller, heartbeat.brokerId);
+        checkCallerIsNode(caller, heartbeat.brokerId);
         if (this.#state.name === 'active') {
           events.onMessage(heartbeat);
           this.#reviewBroker(heartbeat);
@@ -508,7 +508,7 @@ export class ControllerService {
         }
         this.#ready().then(
           () => events.onMessage(heartbeat),
-          () => stream.cancel(notController(this.#deps.publisher.controller())),
+          () => stream.cancel(notControllerError(this.#deps.publisher.controller())),
         );
       },
       onEnd: (error) => events.onEnd(error),
@@ -522,32 +522,32 @@ export class ControllerService {
     const image = this.#deps.publisher.image();
     const broker = image.brokers.get(named(heartbeat).brokerId);
     if (broker?.epoch !== heartbeat.brokerEpoch) return;
-    this.#deps.degradations?.heard(broker.id, heartbeat);
+    this.#deps.degradations?.onHeartbeat(broker.id, heartbeat);
     const nowMs = this.#deps.clock.monotonicMs();
-    if (this.#handBack.hold(broker.id, heartbeat.addressPending, image, nowMs))
-      this.#scheduleHandBack();
+    if (this.#preferredElections.setSuspended(broker.id, heartbeat.addressPending, image, nowMs))
+      this.#schedulePreferredElection();
   }
 
-  #scheduleHandBack(): void {
-    this.#handBackTimer?.cancel();
-    this.#handBackTimer = undefined;
-    const dueMs = this.#handBack.nextDeadlineMs();
-    if (dueMs === undefined || this.#handingBack || this.#state.name !== 'active') return;
+  #schedulePreferredElection(): void {
+    this.#preferredElectionTimer?.cancel();
+    this.#preferredElectionTimer = undefined;
+    const dueMs = this.#preferredElections.nextDeadlineMs();
+    if (dueMs === undefined || this.#electingPreferred || this.#state.name !== 'active') return;
     const waitMs = Math.max(0, dueMs - this.#deps.clock.monotonicMs());
-    this.#handBackTimer = this.#deps.timers.after(waitMs, () => this.#handBackNow());
+    this.#preferredElectionTimer = this.#deps.timers.after(waitMs, () => this.#electPreferredNow());
   }
 
-  #handBackNow(): void {
-    const partitions = this.#handBack.due(this.#deps.clock.monotonicMs());
+  #electPreferredNow(): void {
+    const partitions = this.#preferredElections.due(this.#deps.clock.monotonicMs());
     if (partitions.length === 0) {
-      this.#scheduleHandBack();
+      this.#schedulePreferredElection();
       return;
     }
-    this.#handingBack = true;
+    this.#electingPreferred = true;
     this.#proposals.execute({ kind: 'handBack', partitions }).then(
       () => {
-        this.#handingBack = false;
-        this.#scheduleHandBack();
+        this.#electingPreferred = false;
+        this.#schedulePreferredElection();
       },
       // The election of preferred leaders fails only if this node is no longer the active
       // controller. Its successor then elects them.

@@ -10,25 +10,25 @@ import type { SupportedFeatures } from '@relevo/controller/cluster/features';
 import { progressOfMoves } from '@relevo/controller/moves/move-progress';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { RaftDriverOptions } from '@relevo/quorum/quorum-types';
-import { intentsOf } from '@relevo/raft/configuration';
+import { plannedVoterChangesOf } from '@relevo/raft/configuration';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
-import type { Component } from '../component.ts';
+import type { NodeComponent } from '../component.ts';
 import type { NodeSettings } from '../config/node-settings.ts';
 import type { NodeConfig, Voter } from '../config/node-config.ts';
 import type { KnownVoters } from '../metadata/known-voters.ts';
-import { MetadataBypass } from '../metadata/metadata-bypass.ts';
+import { DirectMetadataFetcher } from '../metadata/metadata-bypass.ts';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
-import { validateData, validateSnapshot } from '../metadata/record-codec.ts';
+import { validateEntryData, validateSnapshot } from '../metadata/record-codec.ts';
 import { RaftDriver } from '@relevo/quorum/raft-driver';
 import { quorumView } from './quorum-view.ts';
 import { VoterChanges, hasObservers } from './voter-changes.ts';
-import { StartError, startError } from '../start-error.ts';
+import { StartError, toStartError } from '../start-error.ts';
 import { ControllerAdmin } from './admin-service.ts';
-import { BalancerCalls } from './admin-balancer.ts';
-import { exposeMoves } from './cluster-metrics.ts';
+import { BalancerAdmin } from './admin-balancer.ts';
+import { registerReassignmentMetrics } from './cluster-metrics.ts';
 import { ControllerService } from './controller-service.ts';
-import { Degradations } from './degradations.ts';
-import { loadRoute } from './load-route.ts';
+import { SlowBrokerDetector } from './degradations.ts';
+import { loadReportRoute } from './load-route.ts';
 import { TopicDeletions } from './topic-deletions.ts';
 
 export interface ControllerDeps extends LocalHealthDeps, Ports {
@@ -46,9 +46,9 @@ export interface ControllerParts {
   readonly controller: ControllerService;
   readonly admin: ControllerAdmin;
   readonly deletions: TopicDeletions;
-  readonly degradations: Degradations;
+  readonly degradations: SlowBrokerDetector;
   readonly loadReports: Route;
-  readonly bypass: MetadataBypass;
+  readonly bypass: DirectMetadataFetcher;
 }
 
 export function createController(
@@ -65,7 +65,7 @@ export function createController(
   const clusterId = config['cluster.id'];
   const voters = config['controller.quorum.voters'];
   const load = new LoadReports(() => publisher.image());
-  const balancer: BalancerCalls = new BalancerCalls({
+  const balancer: BalancerAdmin = new BalancerAdmin({
     ...deps,
     execute: (command) => controller.execute(command),
     confirmed: () => controller.confirmed(),
@@ -76,7 +76,7 @@ export function createController(
     load,
     topicDefaults: defaults.topic,
   });
-  const degradations: Degradations = new Degradations(
+  const degradations: SlowBrokerDetector = new SlowBrokerDetector(
     { ...deps, load, execute: (command) => controller.execute(command), quorum: () => quorum },
     nodeId,
   );
@@ -100,7 +100,7 @@ export function createController(
       controllers: () => controllersOf(quorum, voters),
     },
   );
-  const bypass = new MetadataBypass(
+  const bypass = new DirectMetadataFetcher(
     {
       ...deps,
       publisher: {
@@ -123,7 +123,7 @@ export function createController(
       takeSnapshot: () => controller.takeSnapshot(),
       isAheadOf: (index) => publisher.image().index > index,
       onWriting: (forMs) => bypass.review(forMs),
-      validateData,
+      validateData: validateEntryData,
       validateSnapshot,
       onLeadership: (leadership) => controller.onLeadership(leadership),
       hasObservers: () => hasObservers(publisher.image()),
@@ -183,7 +183,7 @@ export function createController(
     clusterId,
     topicDefaults: defaults.topic,
   });
-  exposeMoves(deps.metrics, () =>
+  registerReassignmentMetrics(deps.metrics, () =>
     controller.isActive()
       ? { ...balancer.status(), ...progressOfMoves(publisher.image(), load, defaults.topic) }
       : undefined,
@@ -195,14 +195,14 @@ export function createController(
     deletions,
     degradations,
     bypass,
-    loadReports: loadRoute(load, controller, publisher),
+    loadReports: loadReportRoute(load, controller, publisher),
   };
 }
 
 /** Returns the addresses of all known controllers, from Raft's membership and from `controller.quorum.voters`. */
 function controllersOf(quorum: RaftDriver, configured: readonly Voter[]): Map<BrokerId, string> {
   const { configuration, leaderId, leaderAddress } = quorum.status();
-  const removed: readonly number[] = intentsOf(configuration).removed;
+  const removed: readonly number[] = plannedVoterChangesOf(configuration).removed;
   const all = configured.filter(({ id }) => !removed.includes(id));
   all.push(...configuration.voters, ...configuration.learners);
   // Add the leader too: if this node's log is behind, its list of members may lack the leader.
@@ -217,7 +217,7 @@ export const controllerComponent = ({
   deletions,
   loadReports,
   bypass,
-}: ControllerParts): Component => ({
+}: ControllerParts): NodeComponent => ({
   name: 'controller',
   routes: () => [...controller.routes(), ...admin.routes(), ...quorum.routes(), loadReports],
   start: () => quorum.start(),
@@ -233,10 +233,10 @@ export const controllerComponent = ({
 const TRANSFER_LIMIT_MS = 1000;
 
 /** Hands over leadership of the quorum before any other part of the node stops. */
-export const quorumLeadership = (
+export const quorumHandoverComponent = (
   quorum: RaftDriver | undefined,
   { timers, logger }: Pick<Ports, 'timers' | 'logger'>,
-): Component => ({
+): NodeComponent => ({
   name: 'leadership of the quorum',
   stop: async () => {
     if (quorum?.status().isLeader !== true) return;
@@ -251,7 +251,7 @@ export const quorumLeadership = (
 });
 
 function quorumFailure(error: unknown): StartError {
-  const known = startError(error);
+  const known = toStartError(error);
   if (known.kind === 'configuration') return known;
   return new StartError('failed', `the controller on this node has failed: ${known.message}`, {
     cause: error,

@@ -3,11 +3,11 @@
  * If the controller's own node is slow, it gives up the Raft leadership. Heartbeats trigger the
  * checks.
  */
-import type { DistanceDeps } from '@relevo/base/distance';
+import type { ConnectLatencyDeps } from '@relevo/base/distance';
 import { messageOf } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { stretched } from '@relevo/base/local-health';
+import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { Ports } from '@relevo/base/ports';
 import type { ClusterLoad } from '@relevo/controller/brokers/cluster-load';
@@ -21,7 +21,7 @@ import { isDegraded, isEligible } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import { SlowBrokers } from '@relevo/controller/brokers/slow-brokers';
-import type { Latencies, Verdict } from '@relevo/controller/brokers/slow-brokers';
+import type { Latencies, DegradationVerdict } from '@relevo/controller/brokers/slow-brokers';
 import { VOTER_TIMEOUT_MS } from '@relevo/quorum/member-upkeep';
 import type { RaftDriver } from '@relevo/quorum/raft-driver';
 import type { NodeSettings } from '../config/node-settings.ts';
@@ -38,7 +38,8 @@ const TRANSFER_GAP_MS = 5_000;
  */
 const SUSPICION_GAP_MS = 600_000;
 
-interface DegradationsDeps extends DistanceDeps, LocalHealthDeps, Pick<Ports, 'clock' | 'logger'> {
+interface SlowBrokerDetectorDeps
+  extends ConnectLatencyDeps, LocalHealthDeps, Pick<Ports, 'clock' | 'logger'> {
   readonly publisher: MetadataPublisher;
   readonly settings: NodeSettings;
   readonly load: ClusterLoad;
@@ -46,22 +47,22 @@ interface DegradationsDeps extends DistanceDeps, LocalHealthDeps, Pick<Ports, 'c
   readonly quorum: () => RaftDriver;
 }
 
-export class Degradations {
-  readonly #deps: DegradationsDeps;
+export class SlowBrokerDetector {
+  readonly #deps: SlowBrokerDetectorDeps;
   readonly #nodeId: BrokerId;
   readonly #slow: SlowBrokers;
   #isDeciding = false;
   #reviewedMs = -Infinity;
   #transferredMs = -Infinity;
 
-  constructor(deps: DegradationsDeps, nodeId: BrokerId) {
+  constructor(deps: SlowBrokerDetectorDeps, nodeId: BrokerId) {
     this.#deps = deps;
     this.#nodeId = nodeId;
     this.#slow = new SlowBrokers({ nodeId, load: deps.load, roundTripMs: deps.roundTripMs ?? 0 });
   }
 
   takeOver(image: ClusterImage): void {
-    this.#slow.takeOver(image, this.#deps.clock.monotonicMs());
+    this.#slow.onBecomeActive(image, this.#deps.clock.monotonicMs());
     // Log the degraded (slow) brokers, since the previous controller may not have logged them.
     for (const broker of degradedBrokers(image)) {
       const facts = { broker: broker.id, reason: describeDegradation(broker) };
@@ -70,7 +71,11 @@ export class Degradations {
   }
 
   observe(delta: MetadataDelta): void {
-    this.#slow.observe(delta, this.#deps.clock.monotonicMs(), stretched(this.#deps, 1) > 1);
+    this.#slow.observe(
+      delta,
+      this.#deps.clock.monotonicMs(),
+      stretchedTimeoutMs(this.#deps, 1) > 1,
+    );
   }
 
   /** Records this node's latency to the active controller, as a baseline in case this node becomes the controller. */
@@ -81,21 +86,21 @@ export class Degradations {
   }
 
   /** Records the latencies in a broker's heartbeat, and checks from time to time whether any broker is slow. */
-  heard(id: BrokerId, latencies: Latencies): void {
+  onHeartbeat(id: BrokerId, latencies: Latencies): void {
     const { publisher, clock, settings } = this.#deps;
     const image = publisher.image();
     const nowMs = clock.monotonicMs();
     // Wait until all brokers are upgraded. Older ones report no network latency, and so would look
     // fast.
     if (!knowsDegradation(image)) return;
-    this.#slow.heard(id, latencies, nowMs);
+    this.#slow.onLatencies(id, latencies, nowMs);
     if (this.#isDeciding || nowMs - this.#reviewedMs < REVIEW_GAP_MS) return;
     this.#reviewedMs = nowMs;
     const isEnabled = settings.current['broker.auto.degrade.enable'];
-    const verdict = isEnabled ? this.#slow.judge(image, nowMs) : endOfAutomatic(image);
+    const verdict = isEnabled ? this.#slow.nextVerdict(image, nowMs) : endOfAutomatic(image);
     const sinceMs = nowMs - this.#transferredMs;
     if (verdict !== undefined) {
-      this.#carryOut(verdict);
+      this.#execute(verdict);
     } else if (isDegraded(image, this.#nodeId) && sinceMs >= TRANSFER_GAP_MS) {
       this.#handOver(image, 'this broker is degraded');
     } else if (isEnabled && sinceMs >= SUSPICION_GAP_MS && this.#slow.suspectsOwnLink(image)) {
@@ -103,7 +108,7 @@ export class Degradations {
     }
   }
 
-  #carryOut(verdict: Verdict): void {
+  #execute(verdict: DegradationVerdict): void {
     const { execute, logger } = this.#deps;
     this.#isDeciding = true;
     execute({ kind: 'degradeBroker', ...verdict, isAutomatic: true })
@@ -131,7 +136,7 @@ export class Degradations {
   }
 }
 
-function endOfAutomatic(image: ClusterImage): Verdict | undefined {
+function endOfAutomatic(image: ClusterImage): DegradationVerdict | undefined {
   const broker = degradedBrokers(image).find((one) => one.degradation?.cause !== 'operator');
   return broker && { brokerId: broker.id, degradation: undefined };
 }

@@ -8,19 +8,19 @@ import type { Clock, Counter, Logger, Metrics } from '@relevo/base/ports';
 import { describeDegradation } from '@relevo/controller/brokers/degradation';
 import type { ClusterImage } from '@relevo/controller/image';
 import { isNeverLed, preferredLeader } from '@relevo/controller/image';
-import { targetOf } from '@relevo/controller/moves/moves';
+import { targetReplicasOf } from '@relevo/controller/moves/moves';
 import type { PartitionDelta } from '@relevo/controller/parts/topics';
 import type { BrokerDelta, MetadataDelta } from '@relevo/controller/replay';
 import { replicaWarnings } from '@relevo/controller/topics/replica-limits';
-import { absenceLevel } from '@relevo/base/absence-level';
-import { labelOf, lastRestoreOf } from '@relevo/controller/metadata/topic-image';
+import { unreachableLogLevel } from '@relevo/base/absence-level';
+import { topicLabelOf, lastRestoreOf } from '@relevo/controller/metadata/topic-image';
 
 /** If more partitions than this change in the same way at once, one summary is logged instead of a line for each. */
 const LINES_MAX = 3;
 /** The warning about too many replicas is repeated at most this often. */
 const WARNING_GAP_MS = 60_000;
 
-export class EventLog {
+export class ControllerEventLogger {
   readonly #logger: Logger;
   readonly #clock: Clock;
   readonly #startedMs: number;
@@ -91,7 +91,7 @@ export class EventLog {
     for (const { before, after, topic, partition } of known) {
       if (before?.uncleanEpoch === after.uncleanEpoch) continue;
       this.#logger.warn('unclean leader election: acknowledged records may have been lost', {
-        partition: partitionName(labelOf(topic), partition),
+        partition: partitionName(topicLabelOf(topic), partition),
         best: after.isr[0],
         leaderEpoch: after.leaderEpoch,
       });
@@ -117,7 +117,7 @@ export class EventLog {
     );
     this.#topics(
       'topic settings changed',
-      delta.reconfiguredTopics.map((topic) => ({ topic: labelOf(topic) })),
+      delta.reconfiguredTopics.map((topic) => ({ topic: topicLabelOf(topic) })),
     );
   }
 
@@ -143,7 +143,7 @@ export class EventLog {
       this.#reasons.delete(after.id);
       this.#fencings.add(1);
       const runningMs = this.#clock.monotonicMs() - this.#startedMs;
-      const level = before.shuttingDown ? 'info' : absenceLevel(runningMs);
+      const level = before.shuttingDown ? 'info' : unreachableLogLevel(runningMs);
       this.#logger[level]('broker fenced', { ...facts, reason });
     } else if (!after.fenced && before?.fenced !== false) {
       this.#logger.info('broker unfenced', facts);
@@ -173,9 +173,9 @@ export class EventLog {
       for (const { topic, partition, before, after } of same.length > LINES_MAX ? [] : same) {
         const move = after.move ?? before?.move;
         this.#logger.info(event, {
-          partition: partitionName(labelOf(topic), partition),
+          partition: partitionName(topicLabelOf(topic), partition),
           from: move?.from ?? before?.replicas,
-          to: targetOf(after),
+          to: targetReplicasOf(after),
           ...(move !== undefined && { reason: move.reason }),
         });
       }
@@ -192,7 +192,7 @@ export class EventLog {
     }
     for (const { topic, partition, before, after } of changes) {
       this.#logger.info(event, {
-        partition: partitionName(labelOf(topic), partition),
+        partition: partitionName(topicLabelOf(topic), partition),
         from: before?.leader,
         to: after.leader,
         leaderEpoch: after.leaderEpoch,
@@ -210,7 +210,7 @@ export class EventLog {
     }
     for (const { topic, partition, before, after } of changes) {
       this.#logger[level](event, {
-        partition: partitionName(labelOf(topic), partition),
+        partition: partitionName(topicLabelOf(topic), partition),
         from: before?.isr,
         to: after.isr,
       });

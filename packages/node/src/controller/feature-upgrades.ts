@@ -2,7 +2,7 @@
  * Finalizes feature levels, on the active controller. While this version supports a higher level than the cluster uses, it
  * asks all nodes every two seconds what they support. Once all of them support a higher level, it is proposed.
  */
-import { overDistance, type DistanceDeps } from '@relevo/base/distance';
+import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/distance';
 import { messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
@@ -14,16 +14,16 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { FeaturesService } from '@relevo/rpc/gen/cluster/features';
 import type { FeatureDescription } from '../metadata/cluster-description.ts';
 import { featuresFromWire } from '../metadata/supported-features.ts';
-import type { Proposals } from './proposals.ts';
+import type { MetadataProposals } from './proposals.ts';
 
 const ASK_EVERY_MS = 2000;
 const ANSWER_MS = 1000;
 
-export interface FeatureUpgradesDeps extends DistanceDeps {
+export interface FeatureUpgradesDeps extends ConnectLatencyDeps {
   readonly timers: Timers;
   readonly logger: Logger;
   readonly transport: Transport;
-  readonly proposals: Proposals;
+  readonly proposals: MetadataProposals;
   /** Returns the cluster metadata, with committed changes only. */
   readonly image: () => ClusterImage;
   /** host:port of the other controllers. */
@@ -128,7 +128,7 @@ export class FeatureUpgrades {
   ): Promise<{ readonly supported: SupportedFeatures; readonly problem?: string }> {
     const channel = this.#deps.transport.dial(address);
     try {
-      const options = { deadlineMs: overDistance(this.#deps, ANSWER_MS) };
+      const options = { deadlineMs: withConnectLatency(this.#deps, ANSWER_MS) };
       const answer = await channel.call(FeaturesService.getSupportedFeatures, {}, options);
       const supported = featuresFromWire(answer.features);
       const isBehind = [...this.#options.supported].some(

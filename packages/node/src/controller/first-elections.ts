@@ -8,17 +8,17 @@ import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import { isNeverLed } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import type { Proposals } from './proposals.ts';
+import type { MetadataProposals } from './proposals.ts';
 
-export interface FirstElectionsDeps {
+export interface InitialLeaderElectionsDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
-  readonly proposals: Proposals;
+  readonly proposals: MetadataProposals;
 }
 
-export class FirstElections {
-  readonly #deps: FirstElectionsDeps;
+export class InitialLeaderElections {
+  readonly #deps: InitialLeaderElectionsDeps;
   #timer: TimerHandle | undefined;
   #electing = false;
   /** Whether the metadata changed while leaders were being elected, so that the elections must run again. */
@@ -28,7 +28,7 @@ export class FirstElections {
    */
   #generation = 0;
 
-  constructor(deps: FirstElectionsDeps) {
+  constructor(deps: InitialLeaderElectionsDeps) {
     this.#deps = deps;
   }
 

@@ -12,10 +12,10 @@ import { metadataLogPart } from '@relevo/rpc/gen/cluster/controller';
 import type { FollowMetadataRequest, MetadataLogPart } from '@relevo/rpc/gen/cluster/controller';
 import type { QuorumMembers } from '@relevo/rpc/gen/cluster/discovery';
 import type { CommittedEntry, MetadataPublisher } from '../metadata/metadata-publisher.ts';
-import { snapshotOf } from '../metadata/record-codec.ts';
+import { imageToSnapshot } from '../metadata/record-codec.ts';
 import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import { sizeOf } from '@relevo/controller/parts/schemas';
+import { registrySizeOf } from '@relevo/controller/parts/schemas';
 
 /** How often a broker that streams the metadata log gets an empty keep-alive message if nothing has changed. */
 const PART_INTERVAL_MS = 250;
@@ -207,7 +207,7 @@ export class MetadataStreams {
  * `SCHEMAS_LEVEL`, it stays one message, because older nodes cannot reassemble it.
  */
 function piecesOf(image: ClusterImage): Content[] {
-  const snapshot = snapshotOf(image);
+  const snapshot = imageToSnapshot(image);
   if (levelOf(image.features, METADATA_VERSION) < SCHEMAS_LEVEL) return [{ snapshot }];
   const pieces: Content[] = [];
   let [from, size] = [0, 0];
@@ -217,7 +217,7 @@ function piecesOf(image: ClusterImage): Content[] {
       record.case === 'schemaVersion' ||
       record.case === 'subjectSetting'
     )
-      size += sizeOf(record.value);
+      size += registrySizeOf(record.value);
     if (size < PART_BYTES_MAX && at + 1 - from < PART_RECORDS_MAX) continue;
     pieces.push({ snapshotRecords: snapshot.records.slice(from, at + 1) });
     [from, size] = [at + 1, 0];

@@ -3,7 +3,7 @@ import { ApiError, ERRORS } from '@relevo/base/errors';
 import { CHANGES_PER_BATCH_MAX } from '@relevo/base/limits';
 import { route } from '@relevo/base/ports';
 import type { CallContext, Route } from '@relevo/base/ports';
-import { overlaps } from '@relevo/controller/cluster/claims';
+import { lockKeysOverlap } from '@relevo/controller/cluster/claims';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
 import type {
   OrderedChange,
@@ -41,7 +41,7 @@ export function orderedChangeRoutes(
     // Wait for earlier admin calls that change the same resources. They may be slow, for example
     // while planning reassignments, and this call must not take effect before them.
     const earlier = [...running].flatMap(([done, { subjects, digest }]) =>
-      digest !== change.digest && subjects.some((one) => overlaps(change.subjects, one))
+      digest !== change.digest && subjects.some((one) => lockKeysOverlap(change.subjects, one))
         ? [done]
         : [],
     );

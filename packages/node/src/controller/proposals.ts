@@ -48,7 +48,7 @@ const IN_FLIGHT_MAX = 2;
 /** The metadata records of a non-atomic change are encoded this many at a time, and then packed into entries. */
 const RECORDS_PER_PART = 500;
 
-export interface ProposalsDeps {
+export interface MetadataProposalsDeps {
   readonly timers: Timers;
   readonly defaults: ClusterDefaults;
   /** Resolves when the entry is committed and applied to the committed image of this node. */
@@ -80,8 +80,8 @@ interface Batch {
   readonly waiters: Waiter[];
 }
 
-export class Proposals {
-  readonly #deps: ProposalsDeps;
+export class MetadataProposals {
+  readonly #deps: MetadataProposalsDeps;
   /**
    * The image with all decisions so far, committed or not; undefined unless this controller is
    * active.
@@ -96,7 +96,7 @@ export class Proposals {
   /** Rises with each `begin` and `end`, so that late results from an earlier term are ignored. */
   #generation = 0;
 
-  constructor(deps: ProposalsDeps) {
+  constructor(deps: MetadataProposalsDeps) {
     this.#deps = deps;
   }
 

@@ -16,7 +16,7 @@
  * - Shutdown: move leadership away, and release the broker when it leads nothing that another could take over
  *   and all other brokers know the new leaders.
  */
-import { overDistance, type DistanceDeps } from '@relevo/base/distance';
+import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/distance';
 import { ApiError, ERRORS, messageOf } from '@relevo/base/errors';
 import { brokerEpoch, brokerId, logIndex } from '@relevo/base/ids';
 import type { BrokerEpoch, BrokerId, LogIndex } from '@relevo/base/ids';
@@ -38,11 +38,11 @@ import type { MetadataDelta } from '@relevo/controller/replay';
 import { BrokerSessions } from '@relevo/controller/brokers/sessions';
 import { heartbeatReply } from '@relevo/rpc/gen/cluster/controller';
 import type { BrokerHeartbeat, HeartbeatReply } from '@relevo/rpc/gen/cluster/controller';
-import { stretched } from '@relevo/base/local-health';
+import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import { isNotController } from './controller-errors.ts';
-import type { EventLog } from './event-log.ts';
-import type { Proposals } from './proposals.ts';
+import type { ControllerEventLogger } from './event-log.ts';
+import type { MetadataProposals } from './proposals.ts';
 
 /**
  * The timeout of a connection attempt that checks whether a broker is alive. A healthy host accepts
@@ -60,7 +60,7 @@ const ACCEPTED_PROBES = 3;
  * A broker counts as dead if connection attempts get no answer for the session timeout divided by
  * this number.
  */
-export const SILENT_PART = 3;
+export const PROBE_TIMEOUT_DIVISOR = 3;
 /**
  * A new controller waits to hear from all brokers for at most the session timeout divided by this
  * number.
@@ -78,18 +78,18 @@ const TICKS_PER_SESSION = 6;
  */
 const UNHEARD_MAX = 64;
 
-export interface SessionStreamsDeps extends DistanceDeps, LocalHealthDeps {
+export interface BrokerHeartbeatStreamsDeps extends ConnectLatencyDeps, LocalHealthDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly transport: Transport;
   readonly logger: Logger;
-  readonly proposals: Proposals;
-  readonly events: EventLog;
+  readonly proposals: MetadataProposals;
+  readonly events: ControllerEventLogger;
   /** Returns the cluster metadata, with committed changes only. */
   readonly image: () => ClusterImage;
 }
 
-export interface SessionStreamsOptions {
+export interface BrokerHeartbeatStreamsOptions {
   /** The controller's own node id. The broker with this id needs no test connection to see whether it is alive. */
   readonly nodeId: BrokerId;
   readonly sessionTimeoutMs: number;
@@ -140,9 +140,9 @@ interface Stock {
   readonly timer: TimerHandle;
 }
 
-export class SessionStreams {
-  readonly #deps: SessionStreamsDeps;
-  readonly #options: SessionStreamsOptions;
+export class BrokerHeartbeatStreams {
+  readonly #deps: BrokerHeartbeatStreamsDeps;
+  readonly #options: BrokerHeartbeatStreamsOptions;
   readonly #sessions: BrokerSessions;
   readonly #connections = new Map<BrokerId, Connection>();
   /**
@@ -154,14 +154,14 @@ export class SessionStreams {
   #timer: TimerHandle | undefined;
   #active = false;
   /** Set only while a newly elected controller is still finding out which brokers are alive. */
-  #stock: Stock | undefined;
+  #livenessSurvey: Stock | undefined;
   /** While no broker serves: when the first one was ready to be unfenced. */
   #coldStartMs: number | undefined;
 
-  constructor(deps: SessionStreamsDeps, options: SessionStreamsOptions) {
+  constructor(deps: BrokerHeartbeatStreamsDeps, options: BrokerHeartbeatStreamsOptions) {
     this.#deps = deps;
     this.#options = options;
-    this.#sessions = new BrokerSessions(options, (ms) => stretched(deps, ms));
+    this.#sessions = new BrokerSessions(options, (ms) => stretchedTimeoutMs(deps, ms));
   }
 
   /**
@@ -173,46 +173,47 @@ export class SessionStreams {
     const image = this.#deps.image();
     this.#active = true;
     this.#coldStartMs = undefined;
-    this.#sessions.takeOver(image.brokers.values(), image.index, clock.monotonicMs());
-    this.#takeStock([...image.brokers.values()].filter(({ fenced }) => !fenced));
+    this.#sessions.onBecomeActive(image.brokers.values(), image.index, clock.monotonicMs());
+    this.#startLivenessSurvey([...image.brokers.values()].filter(({ fenced }) => !fenced));
     this.#schedule();
   }
 
-  #takeStock(serving: readonly BrokerImage[]): void {
+  #startLivenessSurvey(serving: readonly BrokerImage[]): void {
     const { timers } = this.#deps;
     const unheard = new Set(serving.map(({ id }) => id));
     const withinMs = this.#sessions.timeoutMs / TAKING_STOCK_PART;
     const stock: Stock = {
       unheard,
       gone: [],
-      timer: timers.after(withinMs, () => this.#stockTaken(stock)),
+      timer: timers.after(withinMs, () => this.#finishLivenessSurvey(stock)),
     };
-    this.#stock = stock;
+    this.#livenessSurvey = stock;
     for (const broker of serving) {
       // Try to connect to the broker. If it died together with the previous controller, it can then
       // be fenced without waiting for its session to expire.
       void this.#probe(broker).then((reason) => {
         if (reason === undefined) return;
-        if (this.#stock !== stock) return this.#fenceSilent([{ broker, reason }]);
+        if (this.#livenessSurvey !== stock) return this.#fenceSilent([{ broker, reason }]);
         stock.gone.push({ broker, reason });
-        this.#heardOf(broker.id);
+        this.#markSurveyed(broker.id);
       });
     }
-    if (unheard.size === 0) this.#stockTaken(stock);
+    if (unheard.size === 0) this.#finishLivenessSurvey(stock);
   }
 
   /**
    * A newly elected controller first waits to learn which brokers are alive. This notes that one
    * broker is now known to be alive or dead, and ends the wait after the last broker.
    */
-  #heardOf(id: BrokerId): void {
-    const stock = this.#stock;
-    if (stock?.unheard.delete(id) === true && stock.unheard.size === 0) this.#stockTaken(stock);
+  #markSurveyed(id: BrokerId): void {
+    const stock = this.#livenessSurvey;
+    if (stock?.unheard.delete(id) === true && stock.unheard.size === 0)
+      this.#finishLivenessSurvey(stock);
   }
 
-  #stockTaken(stock: Stock): void {
-    if (this.#stock !== stock) return;
-    this.#stock = undefined;
+  #finishLivenessSurvey(stock: Stock): void {
+    if (this.#livenessSurvey !== stock) return;
+    this.#livenessSurvey = undefined;
     stock.timer.cancel();
     this.#fenceSilent(stock.gone);
     this.#unfenceReady();
@@ -221,8 +222,8 @@ export class SessionStreams {
   deactivate(error: () => Parameters<MessageStream<never>['cancel']>[0]): void {
     this.#active = false;
     this.#timer?.cancel();
-    this.#stock?.timer.cancel();
-    this.#stock = undefined;
+    this.#livenessSurvey?.timer.cancel();
+    this.#livenessSurvey = undefined;
     const open = [...this.#connections.values()];
     this.#connections.clear();
     for (const { stream } of open) stream.cancel(error());
@@ -252,7 +253,7 @@ export class SessionStreams {
           throw new ApiError('INVALID_REQUEST', message);
         }
         if (this.#connections.get(connection.brokerId) === connection) {
-          this.#heard(connection, heartbeat);
+          this.#onHeartbeat(connection, heartbeat);
         }
       },
       onEnd: () => {
@@ -269,7 +270,7 @@ export class SessionStreams {
       const connection = this.#connections.get(after.id);
       if (before?.epoch !== after.epoch) {
         this.#sessions.registered(after.id, after.epoch, delta.to, nowMs);
-        this.#heardOf(after.id);
+        this.#markSurveyed(after.id);
         if (connection !== undefined && connection.brokerEpoch !== after.epoch) {
           this.#refuse(connection, 'STALE_BROKER_EPOCH');
         }
@@ -319,7 +320,7 @@ export class SessionStreams {
     const before = this.#connections.get(connection.brokerId);
     this.#connections.set(connection.brokerId, connection);
     before?.stream.end();
-    this.#heardOf(connection.brokerId);
+    this.#markSurveyed(connection.brokerId);
     return connection;
   }
 
@@ -330,7 +331,7 @@ export class SessionStreams {
     return isCurrent ? undefined : 'STALE_BROKER_EPOCH';
   }
 
-  #heard(connection: Connection, heartbeat: BrokerHeartbeat): void {
+  #onHeartbeat(connection: Connection, heartbeat: BrokerHeartbeat): void {
     const broker = this.#deps.image().brokers.get(connection.brokerId);
     const nowMs = this.#deps.clock.monotonicMs();
     const counts = this.#record(connection, heartbeat, nowMs);
@@ -343,7 +344,7 @@ export class SessionStreams {
     // committed.
     const told = checked(heartbeat.metadataIndex, logIndex);
     const metadataIndex = logIndex(Math.min(told, this.#deps.image().index));
-    const verdict = this.#sessions.heard(
+    const verdict = this.#sessions.onHeartbeat(
       { brokerId: broker.id, brokerEpoch: broker.epoch, metadataIndex, diskSyncMs, counts },
       nowMs,
     );
@@ -356,7 +357,7 @@ export class SessionStreams {
       this.#shutDown(connection, broker);
     } else if (counts && broker.fenced && this.#sessions.isCaughtUp(broker.id, broker.epoch)) {
       connection.isReady = true;
-      if (this.#stock === undefined) this.#unfenceReady();
+      if (this.#livenessSurvey === undefined) this.#unfenceReady();
     }
     this.#release();
     // Reply at once if this heartbeat did not renew the session, or if earlier replies are still
@@ -380,7 +381,7 @@ export class SessionStreams {
     // acknowledges the controller's replies.
     if (receivedMs.size < UNHEARD_MAX) receivedMs.set(sequence, nowMs);
     const counts = nowMs - heardMs <= this.#sessions.timeoutMs / 2;
-    if (counts) this.#count(connection, sequence);
+    if (counts) this.#extendLease(connection, sequence);
     return counts;
   }
 
@@ -389,7 +390,7 @@ export class SessionStreams {
    * this controller still leads. A deposed controller must not extend leases, because its successor
    * may have fenced the broker.
    */
-  #count(connection: Connection, sequence: number): void {
+  #extendLease(connection: Connection, sequence: number): void {
     const settled = (): void => void connection.unconfirmed--;
     const counted = (): void => {
       settled();
@@ -492,7 +493,7 @@ export class SessionStreams {
     for (let accepted = 0; ;) {
       const result = await transport.probe(
         peerAddress,
-        overDistance(this.#deps, stretched(this.#deps, PROBE_TIMEOUT_MS)),
+        withConnectLatency(this.#deps, stretchedTimeoutMs(this.#deps, PROBE_TIMEOUT_MS)),
       );
       logger.debug('checked whether a broker still accepts connections', {
         broker: broker.id,
@@ -501,7 +502,7 @@ export class SessionStreams {
       if (!this.#active || this.#connections.has(broker.id)) return undefined;
       if (result === 'accepted' && ++accepted === ACCEPTED_PROBES) return undefined;
       if (result === 'refused') return `nothing listens at ${peerAddress}`;
-      if (clock.monotonicMs() - startMs >= this.#sessions.timeoutMs / SILENT_PART) {
+      if (clock.monotonicMs() - startMs >= this.#sessions.timeoutMs / PROBE_TIMEOUT_DIVISOR) {
         if (accepted > 0) return undefined;
         return `its stream broke, and nothing answers at ${peerAddress}`;
       }

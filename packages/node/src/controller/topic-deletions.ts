@@ -2,7 +2,7 @@
 import { checkedUuid } from '@relevo/base/checked-ids';
 import { messageOf } from '@relevo/base/errors';
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
-import { isSettled, route } from '@relevo/base/ports';
+import { isWallClockSettled, route } from '@relevo/base/ports';
 import type { Counter, Ports, Route, TimerHandle } from '@relevo/base/ports';
 import type { ClusterLoad } from '@relevo/controller/brokers/cluster-load';
 import type { ClusterImage, HiddenTopic } from '@relevo/controller/image';
@@ -10,9 +10,9 @@ import { PurgePolicy } from '@relevo/controller/topics/purge-policy';
 import type { PurgeCause } from '@relevo/controller/topics/purge-policy';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
 import { checkDeletionEnabled } from '../config/deletion-switch.ts';
-import { limitedUndoMs } from '../config/erasure-limits.ts';
+import { deletedTopicRetentionMs } from '../config/erasure-limits.ts';
 import type { NodeSettings } from '../config/node-settings.ts';
-import { notController } from './controller-errors.ts';
+import { notControllerError } from './controller-errors.ts';
 import type { ControllerService } from './controller-service.ts';
 
 const REVIEW_EVERY_MS = 1000;
@@ -97,7 +97,7 @@ export class TopicDeletions {
   beforeDeleting(): { readonly hideAtMs?: number } {
     checkDeletionEnabled(this.#deps.settings.current);
     // Callers retry this error. Waiting here could let a later change overtake the deletion.
-    if (!isSettled(this.#deps.clock)) throw notController(undefined);
+    if (!isWallClockSettled(this.#deps.clock)) throw notControllerError(undefined);
     return this.#periodMs > 0 ? { hideAtMs: this.#deps.clock.wallMs() } : {};
   }
 
@@ -128,7 +128,7 @@ export class TopicDeletions {
 
   get #periodMs(): number {
     const { image, settings } = this.#deps;
-    return limitedUndoMs(image(), settings.current);
+    return deletedTopicRetentionMs(image(), settings.current);
   }
 
   async #review(): Promise<void> {

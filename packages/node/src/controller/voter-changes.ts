@@ -16,9 +16,13 @@ import {
 } from '@relevo/controller/cluster/features';
 import { isEligible } from '@relevo/controller/image';
 import type { ClusterImage } from '@relevo/controller/image';
-import { findMember, intentsOf, majorityOf } from '@relevo/raft/configuration';
+import { findMember, plannedVoterChangesOf, majorityOf } from '@relevo/raft/configuration';
 import type { Member, MembershipChange } from '@relevo/raft/configuration';
-import { VOTER_TIMEOUT_MS, withIntent, promotion } from '@relevo/quorum/member-upkeep';
+import {
+  VOTER_TIMEOUT_MS,
+  withVoterIntent,
+  promoteLearnerChange,
+} from '@relevo/quorum/member-upkeep';
 import type { QuorumStatus } from '@relevo/quorum/quorum-types';
 import type { RaftDriver } from '@relevo/quorum/raft-driver';
 
@@ -56,7 +60,7 @@ export class VoterChanges {
   /** Whether the node is a quorum voter, or will become one again once it has recovered from a disk replacement. */
   hasVote(id: BrokerId): boolean {
     const { configuration } = this.#deps.quorum.status();
-    const { returning } = intentsOf(configuration);
+    const { returning } = plannedVoterChangesOf(configuration);
     return findMember(configuration, id)?.voter === true || returning.includes(id);
   }
 
@@ -83,7 +87,7 @@ export class VoterChanges {
       const isRegistered = this.#deps.image().brokers.get(id)?.directoryId === directoryId;
       if (other !== undefined && !isRegistered) throw invalid(other);
       if (!answers(status, id)) return `node ${id} at ${found.member.address} does not answer`;
-      return promotion(intentsOf(status.configuration), id);
+      return promoteLearnerChange(plannedVoterChangesOf(status.configuration), id);
     });
     this.#deps.logger.info('a voter was added on request', { peer: id });
   }
@@ -98,11 +102,11 @@ export class VoterChanges {
     await this.#change((status) => {
       const { configuration } = status;
       const found = findMember(configuration, id);
-      const intents = withIntent(intentsOf(configuration), id, 'removed');
-      if (intentsOf(configuration).vacant?.includes(id) === true)
+      const intents = withVoterIntent(plannedVoterChangesOf(configuration), id, 'removed');
+      if (plannedVoterChangesOf(configuration).vacant?.includes(id) === true)
         return { kind: 'update', members: [], intents };
       const runs = answers(status, id);
-      const isObserver = runs || intentsOf(configuration).removed.includes(id);
+      const isObserver = runs || plannedVoterChangesOf(configuration).removed.includes(id);
       if (!this.hasVote(id) && (found === undefined || isObserver)) {
         const message = `node ${id} is not a voter (voters: ${listed(configuration.voters)})`;
         throw new ApiError('VOTER_NOT_FOUND', message);
@@ -137,12 +141,13 @@ export class VoterChanges {
    */
   warningOfHandOver(id: BrokerId, leaving: ReadonlySet<BrokerId>): string | undefined {
     const status = this.#deps.quorum.status();
-    const { removed } = intentsOf(status.configuration);
+    const { removed } = plannedVoterChangesOf(status.configuration);
     const voters = status.configuration.voters
       .map((one) => one.id)
       .filter((one) => !removed.includes(one));
     const lost =
-      voters.filter((one) => leaving.has(one)).length - this.#heirs(status, leaving).length;
+      voters.filter((one) => leaving.has(one)).length -
+      this.#promotableObservers(status, leaving).length;
     if (!voters.includes(id) || lost <= 0) return undefined;
     const cure = keepsVacancies(this.#deps.image())
       ? 'The next node that joins with controller in process.roles gets it'
@@ -159,10 +164,10 @@ export class VoterChanges {
    */
   async fillVacancy(): Promise<void> {
     await this.#change((status) => {
-      const intents = intentsOf(status.configuration);
+      const intents = plannedVoterChangesOf(status.configuration);
       if (intents.vacant === undefined) return undefined;
-      const [heir] = this.#heirs(status, this.#deps.image().decommissioning);
-      return heir === undefined ? undefined : promotion(intents, heir);
+      const [heir] = this.#promotableObservers(status, this.#deps.image().decommissioning);
+      return heir === undefined ? undefined : promoteLearnerChange(intents, heir);
     });
   }
 
@@ -198,17 +203,17 @@ export class VoterChanges {
     if (!this.hasVote(id)) return undefined;
     if (!hasObservers(image)) return `handing over the vote of node ${id} ${NEEDS_LEVEL}`;
     const { configuration } = status;
-    const { removed, vacant = [] } = intentsOf(configuration);
+    const { removed, vacant = [] } = plannedVoterChangesOf(configuration);
     if (removed.includes(id)) return problemWithout(status, id);
-    const intents = withIntent(intentsOf(configuration), id, 'removed');
+    const intents = withVoterIntent(plannedVoterChangesOf(configuration), id, 'removed');
     const staying = configuration.voters.filter(
       (one) => one.id !== id && !removed.includes(one.id),
     );
     const stays = (one: BrokerId): boolean => one !== id && !leaving.has(one);
-    const [heir] = this.#heirs(status, new Set([...leaving, id]));
+    const [heir] = this.#promotableObservers(status, new Set([...leaving, id]));
     if (heir !== undefined)
       return vacant.includes(heir)
-        ? promotion(intentsOf(configuration), heir)
+        ? promoteLearnerChange(plannedVoterChangesOf(configuration), heir)
         : { kind: 'promote', id: heir, intents };
     const others = [...image.brokers.keys()].filter((one) => stays(one) && !this.hasVote(one));
     if (staying.length === 0 || (staying.length < VOTERS_SAFE && others.length > 0)) {
@@ -225,10 +230,10 @@ export class VoterChanges {
   /**
    * Returns the observers that could become voters now. Those in a rack without a voter come first.
    */
-  #heirs(status: QuorumStatus, leaving: ReadonlySet<BrokerId>): BrokerId[] {
+  #promotableObservers(status: QuorumStatus, leaving: ReadonlySet<BrokerId>): BrokerId[] {
     const image = this.#deps.image();
     const { voters, learners } = status.configuration;
-    const { removed, returning, vacant = [] } = intentsOf(status.configuration);
+    const { removed, returning, vacant = [] } = plannedVoterChangesOf(status.configuration);
     // A node that was removed from the voters must not be promoted again. The exception is a live
     // broker whose seat is still vacant, as when its decommission was cancelled.
     const isFit = (id: BrokerId): boolean =>
@@ -267,7 +272,7 @@ export class VoterChanges {
       }
       const step = status.isChangePending ? 'an earlier change is not committed' : next(status);
       if (step === undefined) return;
-      const waitsFor = typeof step === 'string' ? step : await this.#try(step, status);
+      const waitsFor = typeof step === 'string' ? step : await this.#tryChange(step, status);
       if (waitsFor === undefined) return;
       if (clock.monotonicMs() >= endMs) {
         throw new ApiError('REQUEST_TIMED_OUT', `the voters were not changed: ${waitsFor}`);
@@ -277,7 +282,10 @@ export class VoterChanges {
   }
 
   /** Tries a membership change once. Resolves with the reason if the change was not made. */
-  async #try(change: MembershipChange, { nodeId }: QuorumStatus): Promise<string | undefined> {
+  async #tryChange(
+    change: MembershipChange,
+    { nodeId }: QuorumStatus,
+  ): Promise<string | undefined> {
     const { quorum } = this.#deps;
     try {
       // Transfer leadership first: a leader that demotes itself may step down before it learns the

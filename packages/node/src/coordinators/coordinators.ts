@@ -77,7 +77,7 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
   readonly #deps: CoordinatorsDeps;
   readonly #options: CoordinatorsOptions<Calls, Notice>;
   readonly #host: ShardHost<RequestOf<Calls>, ResponseOf<Calls>, Notice>;
-  readonly #passOn: BrokerCall<ShardRequest<Calls>, ResponseOf<Calls>>;
+  readonly #forward: BrokerCall<ShardRequest<Calls>, ResponseOf<Calls>>;
   #creating: Promise<void> | undefined;
 
   constructor(deps: CoordinatorsDeps, options: CoordinatorsOptions<Calls, Notice>) {
@@ -88,7 +88,7 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
       host: this.#host,
       create: async () => this.topic ?? this.#create(),
     });
-    this.#passOn = deps.brokerCalls.define(options.call, (call) =>
+    this.#forward = deps.brokerCalls.define(options.call, (call) =>
       this.callShard(call.partition, call.kind, call.request),
     );
   }
@@ -148,7 +148,7 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
     deadlineMs?: number,
   ): Promise<Calls[Kind][1]> {
     const { brokerId, partition } = await this.locate(key);
-    return this.#passOn(brokerId, { partition, kind, request }, deadlineMs);
+    return this.#forward(brokerId, { partition, kind, request }, deadlineMs);
   }
 
   /** Calls all coordinators in the cluster. Returns one promise per partition: handle the rejection of each. */
@@ -162,7 +162,7 @@ export class Coordinators<Calls extends CallTable<Calls>, Notice = never> {
         const message = `${this.#options.call.name}-${partition} has no leader: ${whyNoLeader(known)}`;
         throw new ApiError('COORDINATOR_NOT_AVAILABLE', message);
       }
-      return this.#passOn(known.leader, { partition, kind, request }, deadlineMs);
+      return this.#forward(known.leader, { partition, kind, request }, deadlineMs);
     });
   }
 

@@ -7,7 +7,7 @@ import { CHUNKS_TOPIC, ChunkShard } from '@relevo/coordination/mirrors/chunk-sha
 import type { ChunkCalls } from '@relevo/coordination/mirrors/chunk-shard';
 import type { CreateMirrorsDeps } from '@relevo/mirrors/create-mirrors';
 import { MirrorPeersService as methods, storedChunk } from '@relevo/rpc/gen/cluster/mirror-peers';
-import type { Component } from '../component.ts';
+import type { NodeComponent } from '../component.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import { localShardCall } from '../peers/calls/local-shard-call.ts';
 import { Coordinators } from './coordinators.ts';
@@ -16,10 +16,10 @@ import type { CoordinatorsDeps } from './coordinators.ts';
 const DEADLINE_MS = 10_000;
 const METHODS = { read: methods.readChunk, write: methods.writeChunk };
 
-export function createChunks(
+export function createStateChunkStore(
   config: NodeConfig,
   deps: CoordinatorsDeps,
-): Pick<CreateMirrorsDeps, 'chunks'> & { readonly component: Component } {
+): Pick<CreateMirrorsDeps, 'chunks'> & { readonly component: NodeComponent } {
   const replicationSetting = 'offsets.topic.replication.factor';
   const coordinators = new Coordinators<ChunkCalls>(deps, {
     call: localShardCall<ChunkCalls>(CHUNKS_TOPIC),

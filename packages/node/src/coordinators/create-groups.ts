@@ -9,7 +9,7 @@ import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { GroupShard } from '@relevo/coordination/groups/group-shard';
 import type { MayDescribe } from '@relevo/coordination/groups/topic-visibility';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import type { Component } from '../component.ts';
+import type { NodeComponent } from '../component.ts';
 import { groupSettingsOf } from '../config/group-config.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import type { NodeSettings } from '../config/node-settings.ts';
@@ -20,10 +20,10 @@ import type { PartitionIo } from '@relevo/replicas/partition-io';
 import type { InternalTopics } from './internal-topics.ts';
 import type { BrokerCalls } from '../peers/broker-calls.ts';
 import { MinOffsetSender } from './min-offset-sender.ts';
-import { Groups } from './groups.ts';
-import { ImageCatalog } from './image-catalog.ts';
+import { GroupCoordinators } from './groups.ts';
+import { ImageTopicCatalog } from './image-catalog.ts';
 
-export interface CreateGroupsDeps extends Ports {
+export interface CreateGroupCoordinatorsDeps extends Ports {
   readonly expiry: ExpiryClock;
   readonly stateBudgets: StateBudgets;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
@@ -37,12 +37,12 @@ export interface CreateGroupsDeps extends Ports {
   readonly topicDefaults: TopicSettings;
 }
 
-export function createGroups(
+export function createGroupCoordinators(
   config: NodeConfig,
-  deps: CreateGroupsDeps & { readonly mayDescribe: MayDescribe },
-): { readonly groups: Groups; readonly component: Component } {
+  deps: CreateGroupCoordinatorsDeps & { readonly mayDescribe: MayDescribe },
+): { readonly groups: GroupCoordinators; readonly component: NodeComponent } {
   const { image, random, mayDescribe } = deps;
-  const topics = new ImageCatalog(image);
+  const topics = new ImageTopicCatalog(image);
   const isExpiryPaused = (wallMs: number): boolean =>
     wallMs < (image().archive?.pausedUntilMs ?? 0);
   const settings = deps.settings.view((current) => ({
@@ -53,7 +53,7 @@ export function createGroups(
   const shareDefaults = shareDefaultsOf(config);
   const shareTimes = (group: string): ShareSettings =>
     shareSettingsOf(image(), group, shareDefaults);
-  const groups = new Groups(
+  const groups = new GroupCoordinators(
     {
       ...deps,
       newShard: () => new GroupShard(settings, { topics, newMemberId, shareTimes, mayDescribe }),
@@ -72,7 +72,7 @@ export function createGroups(
     brokerEpoch: () => deps.lifecycle?.brokerEpoch,
     lowestOffsets: (of) => groups.lowestOffsets(of),
   });
-  const component: Component = {
+  const component: NodeComponent = {
     name: 'coordinators of groups',
     routes: () => groups.routes(),
     start: () => minOffsets.start(),

@@ -18,7 +18,7 @@ export interface BuiltBatch {
  * Collects the records of a coordinator's decisions into record batches. A decision (the result of
  * one call or timeout) is never split, so that a crash keeps all of it or nothing.
  */
-export class DecisionBatches {
+export class CoordinatorBatchBuilder {
   readonly #clock: Clock;
   readonly #crc32c: Crc32c;
   /** The finished batches that have not been taken yet, oldest first. */

@@ -2,11 +2,11 @@
 import type { BrokerId } from '@relevo/base/ids';
 import type { GroupCallKind } from '@relevo/coordination/groups/group-shard';
 import type { GroupCalls, GroupSummary } from '@relevo/coordination/groups/group-calls';
-import type { PassedOnCall } from '../peers/calls/groups.ts';
+import type { ForwardedGroupCall } from '../peers/calls/groups.ts';
 import type { LocalCallOptions, LocatedCoordinator } from './coordinators.ts';
 
 /** The kinds of calls to a group coordinator whose request names a single group. */
-export type CallOfGroup = Exclude<
+export type SingleGroupCallKind = Exclude<
   GroupCallKind,
   'listGroups' | 'lowestOffsets' | 'renewMembers' | 'writeMarker' | 'beginOffsetRound'
 >;
@@ -21,20 +21,20 @@ export interface ListedGroups {
  * Access to the group coordinators. A call that fails rejects with an ApiError. The coordinators'
  * retriable codes are COORDINATOR_NOT_AVAILABLE, COORDINATOR_LOAD_IN_PROGRESS and NOT_COORDINATOR.
  */
-export interface GroupHost {
+export interface GroupCoordinatorAccess {
   /** Finds the group's coordinator. Creates `__consumer_offsets` on first use. */
   locate(group: string): Promise<LocatedCoordinator>;
   /**
    * Calls the group's coordinator on this broker. Rejects with NOT_COORDINATOR if another broker
    * coordinates the group.
    */
-  callHere<Kind extends CallOfGroup>(
+  callHere<Kind extends SingleGroupCallKind>(
     kind: Kind,
     request: GroupCalls[Kind][0],
     options?: LocalCallOptions,
   ): Promise<GroupCalls[Kind][1]>;
   /** Calls the group's coordinator, on this or another broker. */
-  call<Kind extends PassedOnCall>(
+  call<Kind extends ForwardedGroupCall>(
     kind: Kind,
     request: GroupCalls[Kind][0],
     options?: { readonly deadlineMs?: number },

@@ -14,10 +14,10 @@ import type {
   CommittedOffset,
   FetchOffsets,
   GroupCalls,
-  GroupNotice,
+  HeartbeatNowNotice,
   GroupSummary,
   MemberInEpoch,
-  OffsetRound,
+  OffsetCopyRound,
   RenewalAnswers,
 } from '@relevo/coordination/groups/group-calls';
 import type { GroupRequest, GroupResponse } from '@relevo/coordination/groups/group-shard';
@@ -27,18 +27,22 @@ import type { Shard, ShardProducer } from '@relevo/coordination/shard';
 import type { TransactionMarker } from '@relevo/replicas/partition-io';
 import type { MetadataFreshness } from '../lifecycle/metadata-freshness.ts';
 import type { BrokerCall } from '../peers/broker-calls.ts';
-import { CALL_GROUP, GROUP_SHARDS, LIST_GROUPS } from '../peers/calls/groups.ts';
-import type { PassedOnCall, PassedOnRequest, PassedOnResponse } from '../peers/calls/groups.ts';
-import { oldGroupCall, oldGroupList, oldGroupRoutes } from '../peers/old-group-calls.ts';
-import { checkShareLevel } from './share-level.ts';
-import type { ShareLevelDeps } from './share-level.ts';
+import { CALL_GROUP, GROUP_SHARD_CALL, LIST_GROUPS } from '../peers/calls/groups.ts';
+import type {
+  ForwardedGroupCall,
+  ForwardedGroupRequest,
+  ForwardedGroupResponse,
+} from '../peers/calls/groups.ts';
+import { legacyGroupCall, legacyGroupList, legacyGroupRoutes } from '../peers/old-group-calls.ts';
+import { checkShareGroupsSupported } from './share-level.ts';
+import type { ShareGroupSupportDeps } from './share-level.ts';
 import { Coordinators } from './coordinators.ts';
 import type { CoordinatorsDeps, LocalCallOptions, LocatedCoordinator } from './coordinators.ts';
 import { offsetsOfCoordinators } from './min-offset-sender.ts';
 import type { CoordinatorOffsets } from './min-offset-sender.ts';
-import type { CallOfGroup, GroupHost, ListedGroups } from './group-host.ts';
-import { MarkerGuards } from './marker-guards.ts';
-import type { MarkerGuard } from './marker-guards.ts';
+import type { SingleGroupCallKind, GroupCoordinatorAccess, ListedGroups } from './group-host.ts';
+import { TxnOffsetCommitGuards } from './marker-guards.ts';
+import type { TxnOffsetCommitGuard } from './marker-guards.ts';
 
 /** The estimated memory of each offset in a commit that waits for the coordinator's answer. */
 const OFFSET_BYTES = 200;
@@ -48,13 +52,13 @@ const APPEND_ROUND_MS = 10;
  */
 const LIST_DEADLINE_MS = 3_000;
 
-export interface GroupsDeps extends ShareLevelDeps, CoordinatorsDeps {
+export interface GroupCoordinatorsDeps extends ShareGroupSupportDeps, CoordinatorsDeps {
   readonly freshness: Pick<MetadataFreshness, 'isCurrent' | 'untilCurrent'>;
-  readonly newShard: () => Shard<GroupRequest, GroupResponse, GroupNotice>;
+  readonly newShard: () => Shard<GroupRequest, GroupResponse, HeartbeatNowNotice>;
   readonly committed: (offsets: readonly CommittedOffset[]) => void;
 }
 
-export interface GroupsOptions {
+export interface GroupCoordinatorsOptions {
   readonly brokerId: BrokerId;
   /** The number of partitions that `__consumer_offsets` is created with. */
   readonly partitions: number;
@@ -63,7 +67,7 @@ export interface GroupsOptions {
 }
 
 export interface GroupEvents {
-  notify(notice: GroupNotice): void;
+  notify(notice: HeartbeatNowNotice): void;
   /**
    * Called when this broker stops coordinating the groups of this partition of
    * `__consumer_offsets`.
@@ -71,20 +75,20 @@ export interface GroupEvents {
   lost(partition: number): void;
 }
 
-export class Groups implements GroupHost {
-  readonly #deps: GroupsDeps;
-  readonly #coordinators: Coordinators<GroupCalls, GroupNotice>;
-  readonly #guards: MarkerGuards;
+export class GroupCoordinators implements GroupCoordinatorAccess {
+  readonly #deps: GroupCoordinatorsDeps;
+  readonly #coordinators: Coordinators<GroupCalls, HeartbeatNowNotice>;
+  readonly #guards: TxnOffsetCommitGuards;
   readonly #watchers = new Set<GroupEvents>();
-  readonly #callAt: BrokerCall<PassedOnRequest, PassedOnResponse>;
+  readonly #callAt: BrokerCall<ForwardedGroupRequest, ForwardedGroupResponse>;
   readonly #listAt: BrokerCall<undefined, readonly GroupSummary[]>;
 
-  constructor(deps: GroupsDeps, options: GroupsOptions) {
+  constructor(deps: GroupCoordinatorsDeps, options: GroupCoordinatorsOptions) {
     this.#deps = deps;
-    this.#guards = new MarkerGuards(deps.partitions);
-    this.#coordinators = new Coordinators<GroupCalls, GroupNotice>(deps, {
+    this.#guards = new TxnOffsetCommitGuards(deps.partitions);
+    this.#coordinators = new Coordinators<GroupCalls, HeartbeatNowNotice>(deps, {
       ...options,
-      call: GROUP_SHARDS,
+      call: GROUP_SHARD_CALL,
       appendRoundMs: APPEND_ROUND_MS,
       level: GROUPS_LEVEL,
       names: {
@@ -103,15 +107,15 @@ export class Groups implements GroupHost {
     });
     const { brokerCalls: calls } = deps;
     this.#callAt = calls.define(CALL_GROUP, ({ kind, request }) => this.callHere(kind, request), {
-      older: oldGroupCall(calls),
+      older: legacyGroupCall(calls),
     });
     this.#listAt = calls.define(LIST_GROUPS, () => this.listHere(), {
-      older: oldGroupList(calls),
+      older: legacyGroupList(calls),
     });
   }
 
   routes(): Route[] {
-    return oldGroupRoutes(
+    return legacyGroupRoutes(
       ({ kind, request }) => this.callHere(kind, request),
       () => this.listHere(),
     );
@@ -147,12 +151,12 @@ export class Groups implements GroupHost {
     return this.#coordinators.partitionOf(group);
   }
 
-  async callHere<Kind extends CallOfGroup>(
+  async callHere<Kind extends SingleGroupCallKind>(
     kind: Kind,
     request: GroupCalls[Kind][0],
     options?: LocalCallOptions,
   ): Promise<GroupCalls[Kind][1]> {
-    if (isShareCall(kind)) checkShareLevel(this.#deps);
+    if (isShareCall(kind)) checkShareGroupsSupported(this.#deps);
     // The cast is safe, because `GroupCalls` pairs each kind with its request.
     const call = { kind, request } as GroupRequest;
     const mayBeStale =
@@ -200,7 +204,7 @@ export class Groups implements GroupHost {
     });
   }
 
-  async call<Kind extends PassedOnCall>(
+  async call<Kind extends ForwardedGroupCall>(
     kind: Kind,
     request: GroupCalls[Kind][0],
     options: { readonly deadlineMs?: number } = {},
@@ -214,7 +218,7 @@ export class Groups implements GroupHost {
    * producer's transaction may have ended meanwhile, in which case the offsets must not be written.
    * Throws NOT_COORDINATOR if another broker coordinates the group.
    */
-  guard(group: string, producer: ShardProducer): MarkerGuard {
+  guard(group: string, producer: ShardProducer): TxnOffsetCommitGuard {
     checkGroupId(group);
     const topicId = this.#coordinators.topic?.id ?? '';
     return this.#guards.open({ topicId, partition: this.partitionOf(group) ?? 0 }, producer);
@@ -237,7 +241,7 @@ export class Groups implements GroupHost {
     return this.#coordinators.callShard(partition, 'renewMembers', members);
   }
 
-  beginOffsetRound(partition: number, round: OffsetRound): Promise<void> {
+  beginOffsetRound(partition: number, round: OffsetCopyRound): Promise<void> {
     return this.#coordinators.callShard(partition, 'beginOffsetRound', round);
   }
 

@@ -3,13 +3,13 @@ import { hasTimelines } from '@relevo/controller/cluster/features';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { followsSource } from '@relevo/controller/parts/mirrors';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import { labelOf } from '@relevo/controller/metadata/topic-image';
-import { decideAction, refusalByState } from '@relevo/controller/topics/topic-state';
+import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
+import { decideAction, topicStateError } from '@relevo/controller/topics/topic-state';
 import type { CatalogTopic, TopicCatalog } from '@relevo/coordination/groups/topic-catalog';
 import type { CallRefusal } from '@relevo/coordination/shard';
 
 /** The topics that groups can read: all in the current cluster image, except internal ones. */
-export class ImageCatalog implements TopicCatalog {
+export class ImageTopicCatalog implements TopicCatalog {
   readonly #image: () => ClusterImage;
   /** Caches each topic's converted form, because an offset commit looks up the topic once for every offset. */
   readonly #known = new WeakMap<StoredTopic, CatalogTopic>();
@@ -27,7 +27,7 @@ export class ImageCatalog implements TopicCatalog {
     return this.#of(this.#image().topicsById.get(topicId as Uuid));
   }
 
-  storedAs(storageName: string): CatalogTopic | undefined {
+  findByStorageName(storageName: string): CatalogTopic | undefined {
     return this.#of(this.#image().topicsByStorageName.get(storageName));
   }
 
@@ -48,8 +48,8 @@ export class ImageCatalog implements TopicCatalog {
     return hasTimelines(this.#image());
   }
 
-  holdOn(topicId: string, action: string): CallRefusal | undefined {
-    return refusalByState(this.#image(), topicId, 'progress', action);
+  stateChangeRefusal(topicId: string, action: string): CallRefusal | undefined {
+    return topicStateError(this.#image(), topicId, 'progress', action);
   }
 
   *names(): Iterable<string> {
@@ -61,7 +61,7 @@ export class ImageCatalog implements TopicCatalog {
     const known = this.#known.get(topic);
     if (known !== undefined) return known;
     const { id: topicId, storageName, partitions } = topic;
-    const name = labelOf(topic);
+    const name = topicLabelOf(topic);
     const racks = (partition: number): readonly string[] => {
       const { brokers } = this.#image();
       const all = (partitions[partition]?.replicas ?? []).map((id) => brokers.get(id)?.rack ?? '');
@@ -80,7 +80,7 @@ export class ImageCatalog implements TopicCatalog {
 export function changedTopics(delta: MetadataDelta): ReadonlySet<string> {
   const names = new Set<string>();
   const note = (topic: StoredTopic): void => {
-    if (!topic.internal) names.add(labelOf(topic));
+    if (!topic.internal) names.add(topicLabelOf(topic));
   };
   delta.createdTopics.forEach(note);
   delta.removedTopics.forEach(note);

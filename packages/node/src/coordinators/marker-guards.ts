@@ -12,7 +12,7 @@ import type {
   TransactionMarker,
 } from '@relevo/replicas/partition-io';
 
-export interface MarkerGuard {
+export interface TxnOffsetCommitGuard {
   readonly at: PartitionAddress;
   /**
    * Whether the transactional offsets may still be written. False if the transaction has ended
@@ -26,7 +26,7 @@ export interface MarkerGuard {
 
 type Watcher = (marker: TransactionMarker) => void;
 
-export class MarkerGuards {
+export class TxnOffsetCommitGuards {
   readonly #partitions: Pick<PartitionIo, 'led'>;
   /** The callbacks to notify when a producer's transaction marker is written, by producer id. */
   readonly #watchers = new Map<number, Set<Watcher>>();
@@ -39,7 +39,7 @@ export class MarkerGuards {
    * Starts watching for a marker that ends the producer's transaction. Throws NOT_COORDINATOR if
    * this broker does not lead the partition.
    */
-  open(at: PartitionAddress, { producerId, producerEpoch }: ShardProducer): MarkerGuard {
+  open(at: PartitionAddress, { producerId, producerEpoch }: ShardProducer): TxnOffsetCommitGuard {
     const leaderEpoch = this.#partitions.led(at)?.leaderEpoch;
     if (leaderEpoch === undefined) {
       const message = 'another broker coordinates the group: find it, and send the request there';

@@ -101,10 +101,10 @@ export class MinOffsetSender {
   readonly #protectedNames = new WeakMap<Topics, ReadonlySet<string>>();
   #sequence = 0;
   /** The minimum committed offsets that were last reported to the leaders. */
-  #told: Lowest = new Map();
+  #lastReported: Lowest = new Map();
   #timer: TimerHandle | undefined;
   /** Whether the next report is sent after `HURRY_MS` instead of the usual interval. */
-  #isHurried = false;
+  #isReportDueEarly = false;
   #closed = false;
 
   constructor(deps: MinOffsetSenderDeps) {
@@ -112,11 +112,11 @@ export class MinOffsetSender {
   }
 
   start(): void {
-    const waitMs = this.#isHurried ? HURRY_MS : REPORT_INTERVAL_MS;
+    const waitMs = this.#isReportDueEarly ? HURRY_MS : REPORT_INTERVAL_MS;
     this.#timer = this.#deps.timers.after(waitMs, () => {
       this.#timer = undefined;
-      this.#isHurried = false;
-      void this.#again();
+      this.#isReportDueEarly = false;
+      void this.#scheduleReport();
     });
   }
 
@@ -126,8 +126,8 @@ export class MinOffsetSender {
    * retention at once, not only after the next interval.
    */
   committed(offsets: readonly GroupOffset[]): void {
-    if (this.#isHurried || !this.#areNews(offsets)) return;
-    this.#isHurried = true;
+    if (this.#isReportDueEarly || !this.#isBelowReported(offsets)) return;
+    this.#isReportDueEarly = true;
     // No timer means that a report is being sent to the leaders right now. There is nothing to
     // reschedule: the next report is scheduled afterwards, and will use the short delay.
     if (this.#timer === undefined) return;
@@ -139,7 +139,7 @@ export class MinOffsetSender {
    * Whether a group has committed an offset below the minimum that was last reported to the
    * partition's leader. Only topics with `group.protects.retention` count.
    */
-  #areNews(offsets: readonly GroupOffset[]): boolean {
+  #isBelowReported(offsets: readonly GroupOffset[]): boolean {
     let name: string | undefined;
     let isProtected = false;
     for (const { topic, partition, offset } of offsets) {
@@ -149,7 +149,7 @@ export class MinOffsetSender {
         isProtected = found !== undefined && this.#isProtected(found);
       }
       if (!isProtected) continue;
-      if (offset < (this.#told.get(topic)?.get(partition)?.offset ?? Infinity)) return true;
+      if (offset < (this.#lastReported.get(topic)?.get(partition)?.offset ?? Infinity)) return true;
     }
     return false;
   }
@@ -159,7 +159,7 @@ export class MinOffsetSender {
     this.#timer?.cancel();
   }
 
-  async #again(): Promise<void> {
+  async #scheduleReport(): Promise<void> {
     try {
       await this.#report();
     } catch (error) {
@@ -186,7 +186,7 @@ export class MinOffsetSender {
         coordinatorEpoch({ partition, leaderEpoch }),
       ),
     };
-    this.#told = lowestOf(offsets);
+    this.#lastReported = lowestOf(offsets);
     const { topicsById: after } = image();
     const floorsOf = ({ topicId, partitions }: WantedFloors): TopicFloors[] => {
       // The id needs no validation before the cast: a malformed id just finds no topic.
@@ -195,7 +195,7 @@ export class MinOffsetSender {
       // may be missing, which would wrongly tell the leader that no group reads it.
       if (topic === undefined || after.get(topic.id)?.name !== topic.name) return [];
       if (isOfShareGroups ? topic.internal : !names.has(topic.name)) return [];
-      const lowest = this.#told.get(topic.name);
+      const lowest = this.#lastReported.get(topic.name);
       // The offset -1 tells the leader that no group reads the partition, so retention may proceed.
       const floors = partitions.map((partition) => {
         const { offset = -1, group = '' } = lowest?.get(partition) ?? {};

@@ -8,7 +8,7 @@ import { sleep } from '@relevo/base/sleep';
  * Repeats `call` after retriable errors, as long as `shouldContinue` returns true. Fencing errors
  * are never retried, because they mean that a newer leader has replaced the caller.
  */
-export async function retrying<Result>(
+export async function retryWhile<Result>(
   { timers, random }: Pick<Ports, 'timers' | 'random'>,
   shouldContinue: (error: ApiError) => boolean,
   call: () => Promise<Result>,

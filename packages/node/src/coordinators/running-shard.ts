@@ -17,7 +17,7 @@ import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import type { Clock, Crc32c, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import { nextTurn } from '@relevo/base/sleep';
 import type { ReportSizes, StateBudgets } from '@relevo/base/state-budgets';
-import type { Adopter, Adoption } from '@relevo/coordination/carried/entries';
+import type { StateImporter, StateImport } from '@relevo/coordination/carried/entries';
 import type {
   CallId,
   CallRefusal,
@@ -27,17 +27,17 @@ import type {
   Reply,
   Shard,
 } from '@relevo/coordination/shard';
-import { NOTHING } from '@relevo/coordination/shard';
+import { EMPTY_DECISION } from '@relevo/coordination/shard';
 import type {
   AppendOutcome,
-  HeldPartition,
-  LedPartition,
+  HostedPartition,
+  LeaderPartitionState,
   PartitionAddress,
 } from '@relevo/replicas/partition-io';
 import { ProducePurgatory } from '@relevo/replication/purgatory';
-import type { AppendRounds } from './append-rounds.ts';
+import type { AppendScheduler } from './append-rounds.ts';
 import type { CoordinatorMetrics } from './coordinator-metrics.ts';
-import { DecisionBatches } from './decision-batch.ts';
+import { CoordinatorBatchBuilder } from './decision-batch.ts';
 import type { SessionClock } from './session-clock.ts';
 import { replayLog } from './shard-log.ts';
 import type { ShardLogDeps } from './shard-log.ts';
@@ -71,12 +71,12 @@ const SHORTAGE_GRACE_MS = 10_000;
 /** State imported from a mirror's source is committed in batches of about this many bytes, or this many updates. */
 const [ADOPTION_BYTES, ADOPTION_STEPS] = [256 * 1024, 2_000];
 
-export type Outcome<Response> = Reply<Response>['outcome'];
-export type Answer<Response> = (outcome: Outcome<Response>) => void;
+export type ShardCallOutcome<Response> = Reply<Response>['outcome'];
+export type ShardReplyCallback<Response> = (outcome: ShardCallOutcome<Response>) => void;
 
 interface EarlyCall<Request, Response> {
   readonly request: Request;
-  readonly answer: Answer<Response>;
+  readonly answer: ShardReplyCallback<Response>;
   readonly untilMs: number;
 }
 
@@ -88,7 +88,7 @@ export interface RunningShardDeps extends ShardLogDeps {
   readonly crc32c: Crc32c;
   readonly logger: Logger;
   readonly sessions: SessionClock;
-  readonly rounds: AppendRounds;
+  readonly rounds: AppendScheduler;
   readonly metrics: CoordinatorMetrics;
 }
 
@@ -99,20 +99,20 @@ export interface ShardEvents<Notice> {
 }
 
 export class RunningShard<Request, Response, Notice> {
-  readonly #shard: Shard<Request, Response, Notice> & Partial<Adopter>;
-  readonly #partition: HeldPartition;
+  readonly #shard: Shard<Request, Response, Notice> & Partial<StateImporter>;
+  readonly #partition: HostedPartition;
   readonly #epoch: LeaderEpoch;
   readonly #deps: RunningShardDeps;
   readonly #reportSizes: ReportSizes;
   readonly #events: ShardEvents<Notice>;
-  readonly #batches: DecisionBatches;
+  readonly #batches: CoordinatorBatchBuilder;
   /** Requests that wait until the coordinator has loaded its state and knows that the state is up to date. */
-  readonly #early = new Map<CallId, EarlyCall<Request, Response>>();
+  readonly #awaitingLoad = new Map<CallId, EarlyCall<Request, Response>>();
   /** Requests that clients never retry, such as LeaveGroup, saved to run when the coordinator is available again. */
   readonly #postponed: [Request, CallId][] = [];
   #isCatchingUp = false;
   /** The reply callbacks of the requests that the coordinator has accepted but not answered yet. */
-  readonly #callers = new Map<CallId, Answer<Response>>();
+  readonly #callers = new Map<CallId, ShardReplyCallback<Response>>();
   /** Replies that are held back until the records written for their requests are committed. */
   readonly #waiting = new ProducePurgatory<Decision<Response, Notice>>();
   #state: 'loading' | 'serving' | 'closed' = 'loading';
@@ -125,7 +125,7 @@ export class RunningShard<Request, Response, Notice> {
   /** The log end offset once all batches that were handed to the partition are appended. */
   #appendedTo: Offset;
   #highWatermark: Offset;
-  /** Whether an append is already scheduled for the next round of `AppendRounds`. */
+  /** Whether an append is already scheduled for the next round of `AppendScheduler`. */
   #isAppendDue = false;
   /** The number of appended batches that still wait for their commit. */
   #appends = 0;
@@ -135,7 +135,7 @@ export class RunningShard<Request, Response, Notice> {
    */
   #hasDropped = false;
   /** Whether the coordinator's partition was short of disk space at the last periodic check. */
-  #isShort = false;
+  #isDiskShort = false;
   #timer: TimerHandle | undefined;
   #timerMs = Infinity;
   #nextTickMs = 0;
@@ -144,7 +144,7 @@ export class RunningShard<Request, Response, Notice> {
 
   constructor(
     shard: Shard<Request, Response, Notice>,
-    { held, leaderEpoch, logEndOffset, highWatermark }: LedPartition,
+    { held, leaderEpoch, logEndOffset, highWatermark }: LeaderPartitionState,
     deps: RunningShardDeps,
     events: ShardEvents<Notice>,
   ) {
@@ -157,7 +157,7 @@ export class RunningShard<Request, Response, Notice> {
     this.#deps = deps;
     this.#reportSizes = deps.stateBudgets.reporter();
     this.#events = events;
-    this.#batches = new DecisionBatches(deps);
+    this.#batches = new CoordinatorBatchBuilder(deps);
   }
 
   get isServing(): boolean {
@@ -168,7 +168,7 @@ export class RunningShard<Request, Response, Notice> {
     return { topicId: this.#partition.topicId, partition: this.#partition.number };
   }
 
-  get #led(): LedPartition | undefined {
+  get #led(): LeaderPartitionState | undefined {
     return this.#deps.partitions.led(this.#at);
   }
 
@@ -206,12 +206,12 @@ export class RunningShard<Request, Response, Notice> {
     if (this.#highWatermark < this.#nextOffset) return;
     this.#state = 'serving';
     this.#decide((now) => this.#shard.loaded(now));
-    this.#serveEarly();
+    this.#serveAwaitingLoad();
   }
 
-  #serveEarly(): void {
-    const early = [...this.#early];
-    this.#early.clear();
+  #serveAwaitingLoad(): void {
+    const early = [...this.#awaitingLoad];
+    this.#awaitingLoad.clear();
     for (const [id, { request, answer }] of early) this.call(request, id, answer);
   }
 
@@ -220,7 +220,8 @@ export class RunningShard<Request, Response, Notice> {
   }
 
   #serveIfLatest(): void {
-    if (this.#state === 'serving' && this.#early.size > 0 && this.#knowsLatest) this.#serveEarly();
+    if (this.#state === 'serving' && this.#awaitingLoad.size > 0 && this.#knowsLatest)
+      this.#serveAwaitingLoad();
   }
 
   // --------------------------------------------------------------------------------------- serving
@@ -229,10 +230,10 @@ export class RunningShard<Request, Response, Notice> {
    * Passes a request to the coordinator. If the coordinator is not ready, the request is queued or
    * refused. `answer` is called once, possibly before this method returns.
    */
-  call(request: Request, id: CallId, answer: Answer<Response>): void {
+  call(request: Request, id: CallId, answer: ShardReplyCallback<Response>): void {
     // Fail fast if a full disk is blocking the replication of the coordinator's earlier records,
     // because no reply can be sent until those records are committed.
-    if (this.#isShort && this.#highWatermark < this.#nextOffset) {
+    if (this.#isDiskShort && this.#highWatermark < this.#nextOffset) {
       answer({ refusal: this.#unwritable() });
       return;
     }
@@ -241,7 +242,7 @@ export class RunningShard<Request, Response, Notice> {
       return;
     }
     if (this.#state === 'closed') {
-      answer({ refusal: loadingRefusal(this.#partition, this.#deps) });
+      answer({ refusal: coordinatorLoadingError(this.#partition, this.#deps) });
       return;
     }
     const hasLease = this.#deps.partitions.hasLease();
@@ -260,7 +261,7 @@ export class RunningShard<Request, Response, Notice> {
       answer({ refusal: this.#unwritable() });
       return;
     }
-    if (this.#shard.needsLatest?.(request) === true && !this.#knowsLatest) {
+    if (this.#shard.needsFreshState?.(request) === true && !this.#knowsLatest) {
       this.#holdBack(request, id, answer);
       void this.#deps.partitions.untilCertain().then(() => this.#serveIfLatest());
       return;
@@ -275,13 +276,13 @@ export class RunningShard<Request, Response, Notice> {
   }
 
   #budgetRefusal(request: Request): CallRefusal | undefined {
-    const wanted = this.#shard.newState?.(request);
+    const wanted = this.#shard.createdState?.(request);
     if (wanted === undefined) return undefined;
     const { kinds, isGrowth = false, code = 'COORDINATOR_LOAD_IN_PROGRESS' } = wanted;
     const budgets = this.#deps.stateBudgets;
     this.#measure();
     for (const kind of kinds) {
-      const message = isGrowth ? budgets.growthRefusal(kind) : budgets.refusal(kind);
+      const message = isGrowth ? budgets.whyNoRoomToGrow(kind) : budgets.whyNoRoom(kind);
       if (message !== undefined) return { code, message };
     }
     return undefined;
@@ -296,7 +297,7 @@ export class RunningShard<Request, Response, Notice> {
    * still leads the partition (invariant G4). Only the reply is delayed, so requests keep their
    * order.
    */
-  #onceConfirmed(answer: Answer<Response>): Answer<Response> {
+  #onceConfirmed(answer: ShardReplyCallback<Response>): ShardReplyCallback<Response> {
     const confirmation = this.#deps.partitions.confirmLeadership(this.#at);
     return (outcome) => {
       // A stopped coordinator replies only with errors. Those contain no stale state, so they can
@@ -327,11 +328,11 @@ export class RunningShard<Request, Response, Notice> {
     });
   }
 
-  async adopt(adoption: Adoption, check: () => void): Promise<void> {
+  async adopt(adoption: StateImport, check: () => void): Promise<void> {
     this.#checkLatest();
     check();
     let [batch, bytes]: [(readonly CoordinatorRecord[])[], number] = [[], 0];
-    for (const records of this.#shard.adopt?.(adoption) ?? []) {
+    for (const records of this.#shard.importState?.(adoption) ?? []) {
       for (const { key, value } of records) bytes += key.length + (value?.length ?? 0);
       if (batch.push(records) < ADOPTION_STEPS && bytes < ADOPTION_BYTES) continue;
       await this.commit(batch.flat());
@@ -344,20 +345,20 @@ export class RunningShard<Request, Response, Notice> {
 
   #checkLatest(): void {
     if (this.isServing && this.#knowsLatest) return;
-    const { code, message } = (this.isServing ? unconfirmedRefusal : loadingRefusal)(
+    const { code, message } = (this.isServing ? unconfirmedRefusal : coordinatorLoadingError)(
       this.#partition,
       this.#deps,
     );
     throw new ApiError(code, message);
   }
 
-  #holdBack(request: Request, id: CallId, answer: Answer<Response>): void {
+  #holdBack(request: Request, id: CallId, answer: ShardReplyCallback<Response>): void {
     const untilMs = this.#deps.clock.monotonicMs() + LOAD_WAIT_MS;
-    this.#early.set(id, { request, answer, untilMs });
+    this.#awaitingLoad.set(id, { request, answer, untilMs });
   }
 
   #postpone(request: Request, id: CallId): void {
-    if (this.#postponed.length < POSTPONED_MAX && this.#shard.isSentOnce?.(request) === true)
+    if (this.#postponed.length < POSTPONED_MAX && this.#shard.isNeverRetried?.(request) === true)
       this.#postponed.push([request, id]);
   }
 
@@ -374,22 +375,23 @@ export class RunningShard<Request, Response, Notice> {
       const call = this.#mustCatchUp ? this.#postponed.shift() : undefined;
       if (call !== undefined) this.#decide((now) => this.#shard.handle(...call, now));
       if (this.#mustCatchUp) this.#catchUp();
-      else this.#serveEarly();
+      else this.#serveAwaitingLoad();
     });
   }
 
   /** Drops a call whose caller no longer waits. Returns false if it was already answered. */
   forget(id: CallId): boolean {
-    const early = this.#early.get(id);
+    const early = this.#awaitingLoad.get(id);
     if (early !== undefined) this.#postpone(early.request, id);
-    if (this.#early.delete(id)) return true;
+    if (this.#awaitingLoad.delete(id)) return true;
     const isWaiting = this.#callers.delete(id);
-    if (isWaiting) this.#shard.forget(id);
+    if (isWaiting) this.#shard.abandonCall(id);
     return isWaiting;
   }
 
   rightsChanged(): void {
-    if (this.#state === 'serving') this.#decide(() => this.#shard.rightsChanged?.() ?? NOTHING);
+    if (this.#state === 'serving')
+      this.#decide(() => this.#shard.rightsChanged?.() ?? EMPTY_DECISION);
   }
 
   topicsChanged(names: ReadonlySet<string>): void {
@@ -403,7 +405,7 @@ export class RunningShard<Request, Response, Notice> {
   committed(highWatermark: Offset): void {
     this.#highWatermark = highWatermark;
     this.#serveIfCommitted();
-    this.#waiting.reach(highWatermark, (decision) => this.#deliver(decision));
+    this.#waiting.takeUpTo(highWatermark, (decision) => this.#deliver(decision));
   }
 
   /**
@@ -412,9 +414,9 @@ export class RunningShard<Request, Response, Notice> {
    */
   review(): void {
     this.#measure();
-    this.#isShort = this.#led?.shortage !== undefined;
+    this.#isDiskShort = this.#led?.shortage !== undefined;
     this.#serveIfLatest();
-    this.#refuseEarly();
+    this.#refuseAwaitingLoad();
     this.#catchUp();
     this.#waiting.expire(this.#deps.clock.monotonicMs(), ({ replies }) => {
       const message =
@@ -433,20 +435,20 @@ export class RunningShard<Request, Response, Notice> {
     this.#state = 'closed';
     this.#measure();
     this.#timer?.cancel();
-    const early = [...this.#early.values()].map(({ answer }) => answer);
+    const early = [...this.#awaitingLoad.values()].map(({ answer }) => answer);
     const callers = [...early, ...this.#callers.values()];
-    this.#early.clear();
+    this.#awaitingLoad.clear();
     this.#callers.clear();
     for (const answer of callers) answer({ refusal });
   }
 
-  #refuseEarly(): void {
+  #refuseAwaitingLoad(): void {
     const nowMs = this.#deps.clock.monotonicMs();
-    for (const [id, { request, answer, untilMs }] of this.#early) {
+    for (const [id, { request, answer, untilMs }] of this.#awaitingLoad) {
       if (nowMs < untilMs) return;
-      this.#early.delete(id);
+      this.#awaitingLoad.delete(id);
       this.#postpone(request, id);
-      const refusal = this.#state === 'loading' ? loadingRefusal : unconfirmedRefusal;
+      const refusal = this.#state === 'loading' ? coordinatorLoadingError : unconfirmedRefusal;
       answer({ refusal: refusal(this.#partition, this.#deps) });
     }
   }
@@ -524,7 +526,7 @@ export class RunningShard<Request, Response, Notice> {
     return undefined;
   }
 
-  #isWritable(led: LedPartition | undefined): led is LedPartition {
+  #isWritable(led: LeaderPartitionState | undefined): led is LeaderPartitionState {
     return led?.hasEnoughInSync === true && led.shortage === undefined && this.#mayAppend;
   }
 
@@ -594,7 +596,7 @@ export class RunningShard<Request, Response, Notice> {
     for (const { to } of replies) this.#answer(to, { refusal });
   }
 
-  #answer(to: CallId, outcome: Outcome<Response>): void {
+  #answer(to: CallId, outcome: ShardCallOutcome<Response>): void {
     const answer = this.#callers.get(to);
     this.#callers.delete(to);
     answer?.(outcome);
@@ -646,8 +648,8 @@ export class RunningShard<Request, Response, Notice> {
  * The refusal of a coordinator that has not loaded its state. Without a lease it may have been
  * replaced, so it must not ask callers to wait for it: Kafka's Heartbeat even succeeds during a load.
  */
-export function loadingRefusal(
-  held: HeldPartition,
+export function coordinatorLoadingError(
+  held: HostedPartition,
   { partitions }: Pick<ShardLogDeps, 'partitions'>,
 ): CallRefusal {
   const { name, topicId, number: partition } = held;
@@ -657,12 +659,12 @@ export function loadingRefusal(
   return { code: 'COORDINATOR_LOAD_IN_PROGRESS', message };
 }
 
-function unwritableRefusal({ name }: HeldPartition): CallRefusal {
+function unwritableRefusal({ name }: HostedPartition): CallRefusal {
   const message = `${name} cannot be written now, because too few of its replicas are in sync: try again when more brokers are up`;
   return { code: 'COORDINATOR_NOT_AVAILABLE', message };
 }
 
-function unconfirmedRefusal({ name }: HeldPartition): CallRefusal {
+function unconfirmedRefusal({ name }: HostedPartition): CallRefusal {
   const message = `this broker cannot confirm that it is still the coordinator (${name}): try again shortly`;
   return { code: 'COORDINATOR_NOT_AVAILABLE', message };
 }

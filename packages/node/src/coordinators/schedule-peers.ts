@@ -4,10 +4,13 @@ import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import type {
   ListedSchedule,
-  Manager,
+  ScheduleCaller,
   ScheduleCalls,
 } from '@relevo/coordination/schedules/schedule-calls';
-import type { Declaration, ScheduleId } from '@relevo/coordination/schedules/stored-schedule';
+import type {
+  ScheduleDeclaration,
+  ScheduleId,
+} from '@relevo/coordination/schedules/stored-schedule';
 import { CATCH_UPS } from '@relevo/domain/schedules';
 import {
   SchedulePeersService as methods,
@@ -21,19 +24,19 @@ import type { Coordinators } from './coordinators.ts';
 
 const DEADLINE_MS = 6_000;
 
-type Fields = Declaration & Manager & ListedSchedule;
+type Fields = ScheduleDeclaration & ScheduleCaller & ListedSchedule;
 
-export interface SchedulePeers {
-  declare(request: Declaration & Manager): Promise<number>;
-  remove(request: ScheduleId & Manager): Promise<boolean>;
+export interface ScheduleCoordinatorCalls {
+  declare(request: ScheduleDeclaration & ScheduleCaller): Promise<number>;
+  remove(request: ScheduleId & ScheduleCaller): Promise<boolean>;
   list(): Promise<ListedSchedule[]>;
   readonly routes: () => Route[];
 }
 
-export function schedulePeers(
+export function scheduleCoordinatorCalls(
   coordinator: Coordinators<ScheduleCalls, ScheduleId>,
   brokerCalls: BrokerCalls,
-): SchedulePeers {
+): ScheduleCoordinatorCalls {
   const call = async (method: typeof methods.list, request: Partial<Fields>) => {
     const { brokerId } = await coordinator.locate('schedules');
     return brokerCalls.call(brokerId, method, toWire(request), DEADLINE_MS);

@@ -6,21 +6,21 @@
 import type { Clock } from '@relevo/base/ports';
 
 /**
- * How often the `SessionClock` must be updated, with `look` or `nowMs`, while a coordinator has
+ * How often the `SessionClock` must be updated, with `tick` or `nowMs`, while a coordinator has
  * sessions to time out.
  */
-export const LOOK_EVERY_MS = 250;
+export const SESSION_CLOCK_TICK_MS = 250;
 /**
  * The clock for members' session timeouts advances at most this much per update. A longer gap means
  * that this process was paused, which must not count against the members.
  */
-const STEP_MAX_MS: number = 2 * LOOK_EVERY_MS;
+const STEP_MAX_MS: number = 2 * SESSION_CLOCK_TICK_MS;
 
 export class SessionClock {
   readonly #clock: Clock;
   readonly #isReachable: () => boolean;
   #seenMs: number;
-  #standstillMs = 0;
+  #pausedMs = 0;
 
   /** `isReachable` says whether the broker can answer heartbeats now. */
   constructor(clock: Clock, isReachable: () => boolean) {
@@ -31,15 +31,15 @@ export class SessionClock {
 
   /** Updates and returns the time for session timeouts, which excludes periods when the broker was unavailable. */
   nowMs(): number {
-    this.look();
-    return this.#seenMs - this.#standstillMs;
+    this.tick();
+    return this.#seenMs - this.#pausedMs;
   }
 
   /** Advances the clock by the time since the last update, unless the broker cannot answer heartbeats. */
-  look(): void {
+  tick(): void {
     const nowMs = this.#clock.monotonicMs();
     const passedMs = nowMs - this.#seenMs;
-    this.#standstillMs += this.#isReachable() ? Math.max(0, passedMs - STEP_MAX_MS) : passedMs;
+    this.#pausedMs += this.#isReachable() ? Math.max(0, passedMs - STEP_MAX_MS) : passedMs;
     this.#seenMs = nowMs;
   }
 }

@@ -8,16 +8,16 @@ import type { Crc32c, Ports, TimerHandle } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import type { StateBudgets } from '@relevo/base/state-budgets';
-import type { Adoption } from '@relevo/coordination/carried/entries';
+import type { StateImport } from '@relevo/coordination/carried/entries';
 import type { CallId, CallRefusal, Shard } from '@relevo/coordination/shard';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import type { HeldPartition, PartitionIo } from '@relevo/replicas/partition-io';
-import { AppendRounds } from './append-rounds.ts';
+import type { HostedPartition, PartitionIo } from '@relevo/replicas/partition-io';
+import { AppendScheduler } from './append-rounds.ts';
 import { CoordinatorMetrics } from './coordinator-metrics.ts';
-import { LoadSlices } from './load-slices.ts';
-import { RunningShard, loadingRefusal } from './running-shard.ts';
-import type { Answer, RunningShardDeps } from './running-shard.ts';
-import { LOOK_EVERY_MS, SessionClock } from './session-clock.ts';
+import { LoadTimeSlicer } from './load-slices.ts';
+import { RunningShard, coordinatorLoadingError } from './running-shard.ts';
+import type { ShardReplyCallback, RunningShardDeps } from './running-shard.ts';
+import { SESSION_CLOCK_TICK_MS, SessionClock } from './session-clock.ts';
 
 /** Limit for the unanswered calls to this broker's coordinators of one internal topic. */
 const CALLS_MAX = 100_000;
@@ -57,7 +57,7 @@ export interface ShardHostOptions<Request, Response, Notice> {
 }
 
 interface Slot<Request, Response, Notice> {
-  readonly partition: HeldPartition;
+  readonly partition: HostedPartition;
   running: RunningShard<Request, Response, Notice> | undefined;
   /**
    * The number of consecutive failures of this partition's coordinator, for the backoff. It starts
@@ -88,8 +88,8 @@ export class ShardHost<Request, Response, Notice> {
     this.#sessions = new SessionClock(deps.clock, () => deps.partitions.hasLease());
     this.#shardDeps = {
       ...deps,
-      slices: new LoadSlices(deps),
-      rounds: new AppendRounds(deps, options.appendRoundMs ?? 0),
+      slices: new LoadTimeSlicer(deps),
+      rounds: new AppendScheduler(deps, options.appendRoundMs ?? 0),
       metrics: this.#metrics,
       sessions: this.#sessions,
     };
@@ -115,7 +115,7 @@ export class ShardHost<Request, Response, Notice> {
     partition: number,
     request: Request,
     bytes: number,
-    answer: Answer<Response>,
+    answer: ShardReplyCallback<Response>,
   ): (() => void) | undefined {
     this.#metrics.called();
     const running = this.#serving(partition, bytes);
@@ -147,7 +147,7 @@ export class ShardHost<Request, Response, Notice> {
   }
 
   /** Imports state copied from another cluster into a coordinator. `check` may throw before each write to abort. */
-  async adopt(partition: number, adoption: Adoption, check: () => void): Promise<void> {
+  async adopt(partition: number, adoption: StateImport, check: () => void): Promise<void> {
     await this.#running(partition).adopt(adoption, check);
     this.#options.adopted?.();
   }
@@ -187,13 +187,13 @@ export class ShardHost<Request, Response, Notice> {
       const message = `another broker coordinates ${name}: find it, and send the request there`;
       return { code: 'NOT_COORDINATOR', message };
     }
-    if (slot.running === undefined) return loadingRefusal(slot.partition, this.#deps);
+    if (slot.running === undefined) return coordinatorLoadingError(slot.partition, this.#deps);
     if (this.#calls < CALLS_MAX && this.#callBytes + bytes <= CALL_BYTES_MAX) return slot.running;
     const message = `${this.#calls} calls wait for the coordinators of this broker: try again shortly`;
     return { code: 'THROTTLED', message };
   }
 
-  #led(partition: HeldPartition): void {
+  #led(partition: HostedPartition): void {
     const slot = { partition, running: undefined, failures: 0, retry: undefined };
     this.#slots.set(partition.number, slot);
     this.#load(slot);
@@ -222,7 +222,7 @@ export class ShardHost<Request, Response, Notice> {
     void running.load(led.logStartOffset);
   }
 
-  #lost({ number }: HeldPartition): void {
+  #lost({ number }: HostedPartition): void {
     const slot = this.#slots.get(number);
     if (slot === undefined) return;
     this.#slots.delete(number);
@@ -238,9 +238,9 @@ export class ShardHost<Request, Response, Notice> {
   }
 
   #reviewLater(): void {
-    this.#review ??= this.#deps.timers.after(LOOK_EVERY_MS, () => {
+    this.#review ??= this.#deps.timers.after(SESSION_CLOCK_TICK_MS, () => {
       this.#review = undefined;
-      this.#sessions.look();
+      this.#sessions.tick();
       let serving = 0;
       for (const { running } of this.#slots.values()) {
         running?.review();

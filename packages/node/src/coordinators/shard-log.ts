@@ -7,10 +7,10 @@ import type { Shard } from '@relevo/coordination/shard';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { decodeControlBatch } from '@relevo/record/control-batch';
-import { RecordCursor, openRecords } from '@relevo/record/records';
+import { RecordCursor, openRecordCursor } from '@relevo/record/records';
 import { batchesOf, endOffsetOf } from '@relevo/record/validate';
 import type { PartitionAddress, PartitionIo } from '@relevo/replicas/partition-io';
-import type { LoadSlices } from './load-slices.ts';
+import type { LoadTimeSlicer } from './load-slices.ts';
 
 const READ_BYTES = 1024 * 1024;
 /** Limit for the size of one batch after decompression. */
@@ -22,7 +22,7 @@ export interface ShardLogDeps {
   readonly timers: Timers;
   readonly codecs: Pick<CompressionCodecs, 'decompress'>;
   readonly partitions: PartitionIo;
-  readonly slices: LoadSlices;
+  readonly slices: LoadTimeSlicer;
 }
 
 export interface ShardLogPart {
@@ -70,7 +70,7 @@ export async function replayLog(
       const cursor =
         header.compression === 'none'
           ? new RecordCursor(batches, at, header)
-          : await openRecords(batches, at, deps.codecs, DECOMPRESSED_MAX);
+          : await openRecordCursor(batches, at, deps.codecs, DECOMPRESSED_MAX);
       while (cursor.next()) {
         const { offset, timestamp: timestampMs, key, value } = cursor;
         if (offset < from || offset >= part.to || key === null) continue;

@@ -5,7 +5,7 @@ import { checkShareGroupsLevel } from '@relevo/controller/settings/group-command
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataFreshness } from '../lifecycle/metadata-freshness.ts';
 
-export interface ShareLevelDeps {
+export interface ShareGroupSupportDeps {
   readonly image: () => ClusterImage;
   readonly freshness: Pick<MetadataFreshness, 'isCurrent'>;
 }
@@ -14,8 +14,8 @@ export interface ShareLevelDeps {
  * Throws UNSUPPORTED_VERSION if the cluster's feature level is too low for share groups. Clients do
  * not retry that error, so if this broker's metadata may be stale, it throws `retryCode` instead.
  */
-export function checkShareLevel(
-  { image, freshness }: ShareLevelDeps,
+export function checkShareGroupsSupported(
+  { image, freshness }: ShareGroupSupportDeps,
   retryCode: ErrorCode = 'COORDINATOR_NOT_AVAILABLE',
 ): void {
   if (levelOf(image().features, METADATA_VERSION) >= SHARE_GROUPS_LEVEL) return;

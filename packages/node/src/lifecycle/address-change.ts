@@ -23,13 +23,13 @@ import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import {
   decodeCheckpoint,
   encodeCheckpoint,
-  readHint,
+  readFileIfReadable,
   replaceFileDurably,
 } from '@relevo/log/files/checkpoint-file';
 import type { RaftDriver } from '@relevo/quorum/raft-driver';
 import type { NodeConfig } from '../config/node-config.ts';
 import type { ControllerAdminClient } from './admin-client.ts';
-import type { Reachability } from './reachability.ts';
+import type { NodeReachability } from './reachability.ts';
 
 /** The file in the data directory that stores the host's IP addresses, to detect a change at the next start. */
 const FILE = 'addresses';
@@ -39,18 +39,18 @@ const CALL_BACK_LIMIT_MS = 60_000;
 const POLL_MS = 200;
 const CONTROLLER_DEADLINE_MS = 2000;
 
-export interface AddressChangeDeps extends Pick<Ports, 'clock' | 'timers' | 'disk' | 'logger'> {
+export interface IpChangeHandlerDeps extends Pick<Ports, 'clock' | 'timers' | 'disk' | 'logger'> {
   readonly ipAddresses?: readonly string[] | undefined;
   readonly directory: { readonly root: string; readonly incarnations: readonly string[] };
   readonly image: () => ClusterImage;
   readonly topicDefaults: TopicSettings;
-  readonly reachability: Reachability;
+  readonly reachability: NodeReachability;
   readonly controller: Pick<ControllerAdminClient, 'committedIndex'>;
   readonly quorum: RaftDriver | undefined;
 }
 
-export class AddressChange {
-  readonly #deps: AddressChangeDeps;
+export class IpChangeHandler {
+  readonly #deps: IpChangeHandlerDeps;
   readonly #id: BrokerId;
   /** The host:port at which other nodes reach this one. */
   readonly #address: string;
@@ -65,7 +65,7 @@ export class AddressChange {
   #register: (() => void) | undefined;
   #saving: Promise<void> | undefined;
 
-  constructor(config: NodeConfig, deps: AddressChangeDeps) {
+  constructor(config: NodeConfig, deps: IpChangeHandlerDeps) {
     this.#deps = deps;
     this.#id = brokerId(config['node.id']);
     const name = config['inter.broker.listener.name'];
@@ -90,7 +90,7 @@ export class AddressChange {
     const { ipAddresses, directory, disk } = this.#deps;
     if (ipAddresses === undefined || !hasHostName(this.#address)) return register();
     this.#register = register;
-    const bytes = readHint(disk, this.#path);
+    const bytes = readFileIfReadable(disk, this.#path);
     const before = bytes && decodeCheckpoint(bytes);
     // If the node has run before but stored no IP addresses (an older version), assume that they
     // changed.
@@ -154,7 +154,8 @@ export class AddressChange {
           this.#currentIndex = await controller.committedIndex(CONTROLLER_DEADLINE_MS);
         // Ask the other nodes whether they can reach this node's new IP address. First wait for
         // up-to-date metadata, so that the list of nodes is complete.
-        if (image().index >= this.#currentIndex) this.#missing = await reachability.whoCannotCall();
+        if (image().index >= this.#currentIndex)
+          this.#missing = await reachability.nodesUnableToConnect();
         // Give up Raft leadership if some brokers cannot reach this node. As the active controller,
         // it would miss their heartbeats and fence them.
         if (this.#missing?.length && quorum?.status().isLeader) await quorum.transferLeadership();

@@ -17,7 +17,7 @@ export interface ArchiveAdminDeps extends Pick<Ports, 'clock'> {
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
 }
 
-export const NO_STORE: wire.DescribeArchiveResponse = describeArchiveResponse();
+export const NO_OBJECT_STORE_RESPONSE: wire.DescribeArchiveResponse = describeArchiveResponse();
 
 /**
  * How long a backup or restore request keeps trying to reach the active controller. The limit keeps
@@ -38,7 +38,7 @@ export class ArchiveAdminClient {
     const erases = this.#deps.settings.current['erasure.deadline.ms'] >= 0;
     return erases || (await this.#hasStore())
       ? this.#forward(methods.describeArchive, {}, SEARCH_MS)
-      : NO_STORE;
+      : NO_OBJECT_STORE_RESPONSE;
   }
 
   async listTopicPoints(request: wire.TopicPointsRequest): Promise<wire.TopicPointsResponse> {

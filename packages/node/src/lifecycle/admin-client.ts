@@ -13,11 +13,11 @@ import { ApiError, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { brokerId, uuid } from '@relevo/base/ids';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
-import { stretched } from '@relevo/base/local-health';
+import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { Method, Ports } from '@relevo/base/ports';
-import { subjectsOf } from '@relevo/controller/cluster/claims';
-import type { SubjectPath } from '@relevo/controller/cluster/claims';
+import { lockKeysOf } from '@relevo/controller/cluster/claims';
+import type { LockKey } from '@relevo/controller/cluster/claims';
 import type {
   AlterBrokerSettings,
   AlterGroupConfig,
@@ -65,10 +65,10 @@ import type {
 import type { AddVoterRequest, RemoveVoterRequest } from '@relevo/rpc/gen/client/admin';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
 import { encodeRecords } from '../metadata/record-codec.ts';
-import { ChangeBatches } from './change-batches.ts';
-import type { Arrival, ChangeOrder } from './change-order.ts';
-import { securityPaths, settingPaths } from './change-subjects.ts';
-import type { SearchedPrincipals } from './change-subjects.ts';
+import { AdminChangeBatcher } from './change-batches.ts';
+import type { RequestArrival, AdminChangeOrder } from './change-order.ts';
+import { securityLockKeys, settingLockKeys } from './change-subjects.ts';
+import type { AclFilterPrincipals } from './change-subjects.ts';
 import type { AttemptOptions, ControllerClient } from './controller-client.ts';
 import type { ClusterDescription } from '../metadata/cluster-description.ts';
 
@@ -94,7 +94,7 @@ const BATCHED_BYTES_MAX = 4096;
 
 export type TopicToCreate = Omit<CreateTopic, 'kind' | 'seed'>;
 
-export interface MorePartitions {
+export interface PartitionsToCreate {
   readonly topic: string;
   /** The topic's total number of partitions after the change. */
   readonly partitions: number;
@@ -110,7 +110,7 @@ const SECURITY_CHANGE_BYTES_MAX = 2 * 2 ** 20;
 
 export interface AdminClientDeps extends Pick<Ports, 'crc32c'>, LocalHealthDeps {
   readonly image: () => ClusterImage;
-  readonly order: ChangeOrder;
+  readonly order: AdminChangeOrder;
 }
 
 interface Claim {
@@ -118,7 +118,7 @@ interface Claim {
    * The resources that the admin request changes, such as `['topics', 'orders']`. The request fails
    * if a newer request has already changed one of them. Empty if no such check is needed.
    */
-  readonly about: readonly SubjectPath[];
+  readonly about: readonly LockKey[];
   /**
    * A label for the request's goal, such as "delete". Two calls of the same method with the same
    * label do not conflict, so they may apply in either order. Without a label, they must be
@@ -134,18 +134,18 @@ const NO_CLAIM: Claim = { about: [] };
 export class ControllerAdminClient {
   readonly #client: ControllerClient;
   readonly #deps: AdminClientDeps;
-  readonly #batches: ChangeBatches;
+  readonly #batches: AdminChangeBatcher;
   /**
    * Tells when the client's request arrived, and whether the client still waits. It is used to drop
    * delayed changes. Undefined for changes that the broker makes on its own behalf.
    */
-  readonly #arrival: (() => Arrival) | undefined;
+  readonly #arrival: (() => RequestArrival) | undefined;
 
   constructor(
     client: ControllerClient,
     deps: AdminClientDeps,
-    arrival?: () => Arrival,
-    batches: ChangeBatches = new ChangeBatches(client),
+    arrival?: () => RequestArrival,
+    batches: AdminChangeBatcher = new AdminChangeBatcher(client),
   ) {
     this.#batches = batches;
     this.#client = client;
@@ -157,7 +157,11 @@ export class ControllerAdminClient {
    * Returns an admin client for the changes of one client request. If such a change is delayed, and
    * a later request changes the same resource first, the delayed change fails.
    */
-  for({ arrival }: { readonly arrival?: (() => Arrival) | undefined }): ControllerAdminClient {
+  for({
+    arrival,
+  }: {
+    readonly arrival?: (() => RequestArrival) | undefined;
+  }): ControllerAdminClient {
     return new ControllerAdminClient(this.#client, this.#deps, arrival, this.#batches);
   }
 
@@ -209,7 +213,7 @@ export class ControllerAdminClient {
     );
   }
 
-  createPartitions({ assignment, ...what }: MorePartitions): Promise<CreatePartitionsAnswer> {
+  createPartitions({ assignment, ...what }: PartitionsToCreate): Promise<CreatePartitionsAnswer> {
     const chosen = assignment.map((replicas) => replicaAssignment({ replicas }));
     const request = createPartitionsRequest({ ...what, assignment: chosen });
     const claim = { about: [['partitions', what.topic]], intent: 'grow' };
@@ -217,13 +221,13 @@ export class ControllerAdminClient {
   }
 
   async alterTopicConfig(change: Omit<AlterTopicConfig, 'kind'>): Promise<void> {
-    const about = settingPaths(['topic', change.topic], change);
+    const about = settingLockKeys(['topic', change.topic], change);
     await this.#call(methods.alterTopicConfig, alterTopicConfigRequest(change), { about });
   }
 
   /** Changes a group's settings. Returns an index of the metadata log that includes the change. */
   async alterGroupConfig({ group, ...change }: Omit<AlterGroupConfig, 'kind'>): Promise<number> {
-    const about = settingPaths(['group', group], change);
+    const about = settingLockKeys(['group', group], change);
     return (await this.#call(methods.alterGroupConfig, { groupId: group, ...change }, { about }))
       .index;
   }
@@ -234,14 +238,14 @@ export class ControllerAdminClient {
   async alterBrokerSettings(
     change: Pick<AlterBrokerSettings, 'brokerId' | 'set' | 'unset' | 'validateOnly'>,
   ): Promise<number> {
-    const about = change.validateOnly ? [] : settingPaths(['node', change.brokerId], change);
+    const about = change.validateOnly ? [] : settingLockKeys(['node', change.brokerId], change);
     return (await this.#call(methods.alterBrokerSettings, change, { about })).index;
   }
 
   async alterSecurity(
     id: string,
     change: AlterSecurity['records'],
-    searched: SearchedPrincipals = [],
+    searched: AclFilterPrincipals = [],
   ): Promise<void> {
     const records = encodeRecords(change);
     if (records.length > SECURITY_CHANGE_BYTES_MAX) {
@@ -256,7 +260,7 @@ export class ControllerAdminClient {
     await this.#call(
       methods.alterSecurity,
       { id, records },
-      { about: securityPaths(change, searched), intent },
+      { about: securityLockKeys(change, searched), intent },
     );
   }
 
@@ -304,8 +308,8 @@ export class ControllerAdminClient {
    */
   describeCluster(): Promise<ClusterDescription> {
     const limits = {
-      deadlineMs: Math.min(stretched(this.#deps, DESCRIBE_LIMITS.deadlineMs), DEADLINE_MS),
-      tryMs: Math.min(stretched(this.#deps, DESCRIBE_LIMITS.tryMs), TRY_MS),
+      deadlineMs: Math.min(stretchedTimeoutMs(this.#deps, DESCRIBE_LIMITS.deadlineMs), DEADLINE_MS),
+      tryMs: Math.min(stretchedTimeoutMs(this.#deps, DESCRIBE_LIMITS.tryMs), TRY_MS),
     };
     return this.#call(methods.describeCluster, describeClusterRequest(), NO_CLAIM, limits);
   }
@@ -406,7 +410,7 @@ export class ControllerAdminClient {
       return this.#client.call(method, request, options);
     const bytes = method.request.encode(request).slice();
     const digest = crc32c(utf8Encode(`${path} ${intent ?? crc32c(bytes)}`));
-    const change = { path, request: bytes, subjects: subjectsOf(about), digest };
+    const change = { path, request: bytes, subjects: lockKeysOf(about), digest };
     const isBatched =
       isSmall &&
       bytes.length <= BATCHED_BYTES_MAX &&

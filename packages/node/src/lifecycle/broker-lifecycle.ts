@@ -42,12 +42,12 @@ import {
   registerBrokerRequest,
 } from '@relevo/rpc/gen/cluster/controller';
 import type { BrokerHeartbeat, HeartbeatReply } from '@relevo/rpc/gen/cluster/controller';
-import { stretched } from '@relevo/base/local-health';
+import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { featuresToWire } from '../metadata/supported-features.ts';
-import { SILENT_PART } from '../controller/session-streams.ts';
-import { absenceLevel } from '@relevo/base/absence-level';
+import { PROBE_TIMEOUT_DIVISOR } from '../controller/session-streams.ts';
+import { unreachableLogLevel } from '@relevo/base/absence-level';
 import { TryAnotherController } from './controller-client.ts';
 import type { ControllerClient } from './controller-client.ts';
 import type { DiskHealthCheck } from './disk-health-check.ts';
@@ -63,7 +63,7 @@ const FIRST_WAITING_LINE_MS = 2000;
  */
 const PREDECESSOR_SESSIONS = 3;
 /** The controller never fences a broker within this fraction of the session timeout after a confirmed heartbeat. */
-export const CERTAIN_PART: number = 1 / SILENT_PART;
+export const NO_FENCING_FRACTION: number = 1 / PROBE_TIMEOUT_DIVISOR;
 /**
  * An overloaded broker extends its lease, the time for which it may serve clients without a
  * heartbeat reply. The lease never exceeds this many session timeouts.
@@ -142,7 +142,7 @@ export class BrokerLifecycle {
   #fencedByController = true;
   #leaseEndMs = Number.NEGATIVE_INFINITY;
   /** The send time of the latest heartbeat that the controller has confirmed. */
-  #counted: Sending | undefined;
+  #confirmedHeartbeatMs: Sending | undefined;
   /** The highest metadata log index that the controller has reported in a heartbeat reply. */
   #controllerIndex = 0;
   #certainWaiters: (() => void)[] = [];
@@ -154,12 +154,12 @@ export class BrokerLifecycle {
   #wasFenced = true;
   #attempts = 0;
   #retry: { readonly timer: TimerHandle; readonly run: () => void } | undefined;
-  #beat: TimerHandle | undefined;
+  #heartbeatTimer: TimerHandle | undefined;
   #beatSoon = false;
   #roundTripMs = 0;
   #loopDelayMs = 0;
   #waitingSinceMs: number | undefined;
-  #nextLineMs = 0;
+  #nextLogMs = 0;
   #predecessorSinceMs: number | undefined;
   #wantsShutdown = false;
   #released: (() => void) | undefined;
@@ -210,8 +210,12 @@ export class BrokerLifecycle {
 
   /** The time until the broker's session expires without further heartbeats; undefined if it is already fenced. */
   get leaseLeftMs(): number | undefined {
-    if (this.#fencedByController || this.#counted === undefined) return undefined;
-    return this.#counted.atMs + this.#options.sessionTimeoutMs - this.#deps.clock.monotonicMs();
+    if (this.#fencedByController || this.#confirmedHeartbeatMs === undefined) return undefined;
+    return (
+      this.#confirmedHeartbeatMs.atMs +
+      this.#options.sessionTimeoutMs -
+      this.#deps.clock.monotonicMs()
+    );
   }
 
   /**
@@ -225,7 +229,7 @@ export class BrokerLifecycle {
     // A broker that has reported a bad disk or asked to shut down may be removed from the ISRs at
     // any moment, however recent its last heartbeat is.
     if (informed.atMs <= this.#badDiskMs || this.#wantsShutdown) return false;
-    return this.metadataAgeMs < this.#options.sessionTimeoutMs * CERTAIN_PART * CLOCK_MARGIN;
+    return this.metadataAgeMs < this.#options.sessionTimeoutMs * NO_FENCING_FRACTION * CLOCK_MARGIN;
   }
 
   /** This broker has applied every metadata change that is older than this. Infinity: it cannot tell. */
@@ -243,7 +247,7 @@ export class BrokerLifecycle {
    */
   #lastInformed(): Sending | undefined {
     const isApplied = this.#deps.publisher.image().index >= this.#controllerIndex;
-    return isApplied ? this.#counted : this.#informed;
+    return isApplied ? this.#confirmedHeartbeatMs : this.#informed;
   }
 
   get brokerId(): BrokerId {
@@ -265,12 +269,12 @@ export class BrokerLifecycle {
       this.#certainWaiters.push(resolve);
       if (this.#certainWaiters.length > 1) return;
       this.#heartbeatNow();
-      const waitLimitMs = this.#options.sessionTimeoutMs / SILENT_PART;
-      this.#certainLimit = this.#deps.timers.after(waitLimitMs, () => this.#tellCertain());
+      const waitLimitMs = this.#options.sessionTimeoutMs / PROBE_TIMEOUT_DIVISOR;
+      this.#certainLimit = this.#deps.timers.after(waitLimitMs, () => this.#notifyCertainWaiters());
     });
   }
 
-  #tellCertain(): void {
+  #notifyCertainWaiters(): void {
     this.#certainLimit?.cancel();
     for (const resolve of this.#certainWaiters.splice(0)) resolve();
   }
@@ -335,15 +339,15 @@ export class BrokerLifecycle {
     if (this.#state === 'stopped') return;
     if (this.#state !== 'failed') this.#state = 'stopped';
     this.#retry?.timer.cancel();
-    this.#beat?.cancel();
+    this.#heartbeatTimer?.cancel();
     this.#waitLimit?.cancel();
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
     const session = this.#session;
     this.#session = undefined;
     session?.stream.end();
     this.#fencedByController = true;
-    this.#tellFenced();
-    this.#tellCertain();
+    this.#notifyFenced();
+    this.#notifyCertainWaiters();
   }
 
   // ---------------------------------------------------------------------------------------- registering
@@ -392,8 +396,8 @@ export class BrokerLifecycle {
     const { clock, logger } = this.#deps;
     const nowMs = clock.monotonicMs();
     if (error instanceof TryAnotherController) {
-      this.#sayWaiting(messageOf(error));
-      this.#again(error.atOnce, () => void this.#register());
+      this.#logWaiting(messageOf(error));
+      this.#retryLater(error.atOnce, () => void this.#register());
       return;
     }
     const code = error instanceof RpcError ? error.code : undefined;
@@ -401,7 +405,7 @@ export class BrokerLifecycle {
     if (code === 'DUPLICATE_BROKER_REGISTRATION') {
       this.#predecessorSinceMs ??= nowMs;
       if (nowMs - this.#predecessorSinceMs < waitLimitMs) {
-        this.#again(false, () => void this.#register());
+        this.#retryLater(false, () => void this.#register());
         return;
       }
     }
@@ -410,7 +414,7 @@ export class BrokerLifecycle {
       return;
     }
     logger.warn('the controller refused the registration: retrying', { error: messageOf(error) });
-    this.#again(false, () => void this.#register());
+    this.#retryLater(false, () => void this.#register());
   }
 
   #fail(error: ApiError): void {
@@ -419,18 +423,18 @@ export class BrokerLifecycle {
     this.#deps.onFatal(error);
   }
 
-  #sayWaiting(reason: string): void {
+  #logWaiting(reason: string): void {
     const { clock, logger } = this.#deps;
     const nowMs = clock.monotonicMs();
     if (this.#waitingSinceMs === undefined) {
       this.#waitingSinceMs = nowMs;
-      this.#nextLineMs = 0;
+      this.#nextLogMs = 0;
     }
     const forMs = nowMs - this.#waitingSinceMs;
-    if (forMs < Math.max(FIRST_WAITING_LINE_MS, this.#nextLineMs)) return;
-    this.#nextLineMs = forMs + WAITING_LINE_MS;
+    if (forMs < Math.max(FIRST_WAITING_LINE_MS, this.#nextLogMs)) return;
+    this.#nextLogMs = forMs + WAITING_LINE_MS;
     const address = this.#brokerEpoch === undefined ? this.#options.peerAddress : undefined;
-    logger[absenceLevel(forMs, address)](
+    logger[unreachableLogLevel(forMs, address)](
       'waiting for an active controller: a majority of the controllers must be running',
       {
         forMs: Math.round(forMs),
@@ -439,7 +443,7 @@ export class BrokerLifecycle {
     );
   }
 
-  #again(atOnce: boolean, run: () => void): void {
+  #retryLater(atOnce: boolean, run: () => void): void {
     const { timers, random } = this.#deps;
     this.#retry?.timer.cancel();
     // Controllers may redirect to each other in circles while leadership moves, so every fourth
@@ -462,7 +466,7 @@ export class BrokerLifecycle {
     const channel = client.channel();
     const stream = channel.open(methods.session, {
       onMessage: (reply) => {
-        if (this.#session === session) this.#answered(session, reply);
+        if (this.#session === session) this.#onHeartbeatResponse(session, reply);
       },
       onEnd: (error) => {
         if (this.#session === session) this.#broken(session, error);
@@ -485,15 +489,15 @@ export class BrokerLifecycle {
     const { brokerId, heartbeatIntervalMs, sessionTimeoutMs } = this.#options;
     const session = this.#session;
     const epoch = this.#brokerEpoch;
-    this.#beat?.cancel();
+    this.#heartbeatTimer?.cancel();
     if (session === undefined || epoch === undefined) return;
     const dueMs = clock.monotonicMs() + heartbeatIntervalMs;
-    this.#beat = timers.after(heartbeatIntervalMs, () => {
+    this.#heartbeatTimer = timers.after(heartbeatIntervalMs, () => {
       this.#loopDelayMs = Math.max(0, Math.floor(clock.monotonicMs() - dueMs));
-      this.#tellLate(this.#loopDelayMs);
+      this.#warnIfLate(this.#loopDelayMs);
       this.#heartbeat();
     });
-    this.#tellFenced();
+    this.#notifyFenced();
     const nowMs = clock.monotonicMs();
     if (this.#isUnanswered(session, nowMs)) {
       // Heartbeats go unanswered, so the controller or the network hangs. Reconnect now, because
@@ -532,16 +536,19 @@ export class BrokerLifecycle {
     // Wait longer for the controller's reply if this process has stalled, up to a whole session
     // timeout. After a stall, timers fire before sockets are read, so the reply may have arrived
     // unread. Reconnecting would lose it, and take several round trips.
-    const sessionMs = stretched(this.#deps, this.#options.sessionTimeoutMs);
+    const sessionMs = stretchedTimeoutMs(this.#deps, this.#options.sessionTimeoutMs);
     const stalledMs = this.#deps.localHealth?.stalledMs(sentMs) ?? 0;
-    return nowMs - sentMs > Math.min(stretched(this.#deps, sessionMs / 3) + stalledMs, sessionMs);
+    return (
+      nowMs - sentMs >
+      Math.min(stretchedTimeoutMs(this.#deps, sessionMs / 3) + stalledMs, sessionMs)
+    );
   }
 
   /**
    * Warns if a heartbeat is sent late. A delay of a whole session timeout would get this broker
    * fenced.
    */
-  #tellLate(lateMs: number): void {
+  #warnIfLate(lateMs: number): void {
     if (lateMs <= this.#options.sessionTimeoutMs * LATE_SHARE) return;
     this.#deps.logger.warn('a heartbeat is late: the event loop was blocked', {
       lateMs,
@@ -561,7 +568,7 @@ export class BrokerLifecycle {
     });
   }
 
-  #answered(session: Session, reply: HeartbeatReply): void {
+  #onHeartbeatResponse(session: Session, reply: HeartbeatReply): void {
     if (reply.error !== 0) {
       this.#lostEpoch(session, reply.error);
       return;
@@ -585,21 +592,22 @@ export class BrokerLifecycle {
     session.heard = Math.max(session.heard, reply.answers);
     const { sessionTimeoutMs } = this.#options;
     const leaseMs = Math.min(
-      stretched(this.#deps, sessionTimeoutMs),
+      stretchedTimeoutMs(this.#deps, sessionTimeoutMs),
       LEASE_SESSIONS_MAX * sessionTimeoutMs,
     );
     for (const [sequence, sending] of session.sent) {
       if (sequence > reply.counted) break;
       session.sent.delete(sequence);
       this.#deps.onCounted?.(this.#deps.clock.monotonicMs() - sending.atMs);
-      if (sending.atMs >= (this.#counted?.atMs ?? -Infinity)) this.#counted = sending;
+      if (sending.atMs >= (this.#confirmedHeartbeatMs?.atMs ?? -Infinity))
+        this.#confirmedHeartbeatMs = sending;
       const endMs = sending.atMs + leaseMs;
       if (endMs > this.#leaseEndMs) this.#leaseEndMs = endMs;
     }
     this.#controllerIndex = Math.max(this.#controllerIndex, reply.metadataIndex);
     this.#fencedByController = reply.fenced;
-    this.#tellFenced();
-    if (this.#certainWaiters.length > 0 && this.certain) this.#tellCertain();
+    this.#notifyFenced();
+    if (this.#certainWaiters.length > 0 && this.certain) this.#notifyCertainWaiters();
     if (reply.mayShutDown && this.#wantsShutdown) this.#released?.();
   }
 
@@ -609,12 +617,12 @@ export class BrokerLifecycle {
     });
     this.#session = undefined;
     session.stream.end();
-    this.#beat?.cancel();
+    this.#heartbeatTimer?.cancel();
     this.#fencedByController = true;
     this.#leaseEndMs = Number.NEGATIVE_INFINITY;
-    this.#counted = undefined;
+    this.#confirmedHeartbeatMs = undefined;
     this.#informed = undefined;
-    this.#tellFenced();
+    this.#notifyFenced();
     this.#state = 'registering';
     void this.#register();
   }
@@ -622,17 +630,17 @@ export class BrokerLifecycle {
   #broken(session: Session, error: RpcError | undefined): void {
     this.#session = undefined;
     session.stream.cancel(new RpcError('CANCELLED', 'the session is being reopened'));
-    this.#beat?.cancel();
+    this.#heartbeatTimer?.cancel();
     const reason = error?.message ?? 'the controller ended it';
     this.#deps.logger.debug('the session stream broke', { with: session.channel.address, reason });
     const atOnce = this.#deps.client.failed(session.channel, error);
-    this.#sayWaiting(reason);
-    this.#again(atOnce, () => this.#openSession());
+    this.#logWaiting(reason);
+    this.#retryLater(atOnce, () => this.#openSession());
     // The expiry of the broker's lease is normally noticed when a heartbeat is sent. None is sent
     // while the stream to the controller is down, so set a timer for the expiry.
     const leftMs = this.#leaseEndMs - this.#deps.clock.monotonicMs();
     if (leftMs > 0) {
-      this.#beat = this.#deps.timers.after(leftMs, () => this.#tellFenced());
+      this.#heartbeatTimer = this.#deps.timers.after(leftMs, () => this.#notifyFenced());
     }
   }
 
@@ -657,7 +665,7 @@ export class BrokerLifecycle {
 
   #imageChanged(image: ClusterImage): void {
     if (this.#state !== 'inSession') return;
-    if (this.#certainWaiters.length > 0 && this.certain) this.#tellCertain();
+    if (this.#certainWaiters.length > 0 && this.certain) this.#notifyCertainWaiters();
     const { brokerId } = this.#options;
     if (!this.#seenInImage && image.brokers.get(brokerId)?.epoch === this.#brokerEpoch) {
       // The broker's own registration has reached its metadata. Report that at once, because the
@@ -681,7 +689,7 @@ export class BrokerLifecycle {
     }
   }
 
-  #tellFenced(): void {
+  #notifyFenced(): void {
     const { fenced } = this;
     if (fenced === this.#wasFenced) return;
     this.#wasFenced = fenced;

@@ -23,7 +23,7 @@ interface Batch {
   readonly outcomes: Promise<readonly OrderedChangeOutcome[]>;
 }
 
-export class ChangeBatches {
+export class AdminChangeBatcher {
   readonly #client: ControllerClient;
   /** For each client request, the batch of admin changes that is being collected and has not been sent yet. */
   readonly #open = new Map<object, Batch>();

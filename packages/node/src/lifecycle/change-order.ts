@@ -24,7 +24,7 @@ const CONCURRENT_MS = 400;
 const FORWARDED_KEPT = 1000;
 
 /** When and how a client's request arrived, and whether the client still waits for it. */
-export interface Arrival {
+export interface RequestArrival {
   /** When the request was read from its connection, on the monotonic clock. */
   readonly atMs: number;
   /** Whether the client has cancelled the request, or closed the connection. */
@@ -38,21 +38,21 @@ export interface Arrival {
   readonly basis?: number;
 }
 
-export interface ChangeOrderDeps extends Pick<Ports, 'clock' | 'timers'> {
+export interface AdminChangeOrderDeps extends Pick<Ports, 'clock' | 'timers'> {
   readonly image: () => ClusterImage;
 }
 
-export class ChangeOrder {
-  readonly #deps: ChangeOrderDeps;
+export class AdminChangeOrder {
+  readonly #deps: AdminChangeOrderDeps;
   readonly #ticks: { readonly atMs: number; readonly lastClaim: number }[] = [];
   /**
    * When this broker got the answer to each admin change that it forwarded, by the change's
    * sequence number.
    */
-  readonly #forwarded = new Map<number, Pick<Arrival, 'atMs' | 'pipeline'>>();
+  readonly #forwarded = new Map<number, Pick<RequestArrival, 'atMs' | 'pipeline'>>();
   #timer: TimerHandle | undefined;
 
-  constructor(deps: ChangeOrderDeps) {
+  constructor(deps: AdminChangeOrderDeps) {
     this.#deps = deps;
   }
 
@@ -67,13 +67,13 @@ export class ChangeOrder {
     this.#timer?.cancel();
   }
 
-  forwarded({ pipeline }: Arrival, sequence: number): void {
+  forwarded({ pipeline }: RequestArrival, sequence: number): void {
     this.#forwarded.set(sequence, { atMs: this.#deps.clock.monotonicMs(), pipeline });
     const [oldest = 0] = this.#forwarded.keys();
     if (this.#forwarded.size > FORWARDED_KEPT) this.#forwarded.delete(oldest);
   }
 
-  mayFollow({ atMs, isAbandoned, pipeline, basis }: Arrival, sequence: number): boolean {
+  mayFollow({ atMs, isAbandoned, pipeline, basis }: RequestArrival, sequence: number): boolean {
     if (basis !== undefined) return sequence <= basis;
     // Refuse a request that its client has given up on. The network may have delayed it for any
     // length of time, so it could be older than the conflicting change.

@@ -3,7 +3,7 @@
  * locks, so that a delayed change cannot overwrite a later change. See `controller/src/cluster/claims.ts`.
  */
 import { aclKey } from '@relevo/base/rights';
-import type { SubjectPath } from '@relevo/controller/cluster/claims';
+import type { LockKey } from '@relevo/controller/cluster/claims';
 import type { AlterTopicConfig } from '@relevo/controller/commands';
 import { quotaKey } from '@relevo/controller/parts/security';
 import type { SecurityChange } from '@relevo/controller/parts/security';
@@ -13,10 +13,10 @@ import type { SecurityChange } from '@relevo/controller/parts/security';
  * 'retention.ms']`. A change that names no setting locks all settings of its topic, group or
  * broker.
  */
-export function settingPaths(
-  owner: SubjectPath,
+export function settingLockKeys(
+  owner: LockKey,
   { set, unset }: Pick<AlterTopicConfig, 'set' | 'unset'>,
-): SubjectPath[] {
+): LockKey[] {
   const names = [...set.keys(), ...unset];
   return (names.length === 0 ? [owner] : names.map((name) => [...owner, name])).map((path) => [
     'settings',
@@ -25,22 +25,22 @@ export function settingPaths(
 }
 
 /** The principals named in the filters of a request to delete ACLs. Null stands for a filter that matches all. */
-export type SearchedPrincipals = readonly (string | null)[];
+export type AclFilterPrincipals = readonly (string | null)[];
 
 /**
  * Returns the optimistic-lock keys for changing users, ACLs or quotas. Deleting an ACL locks all
  * ACLs of its principal, so that a delayed older request cannot grant access afterwards. If a
  * deletion matched nothing, the principals in its filters (`searched`) are still locked.
  */
-export const securityPaths = (
+export const securityLockKeys = (
   records: readonly SecurityChange[],
-  searched: SearchedPrincipals,
-): SubjectPath[] =>
+  searched: AclFilterPrincipals,
+): LockKey[] =>
   records.length === 0
     ? searched.map((principal) => (principal === null ? ['rights'] : ['rights', principal]))
     : records.map(pathOf);
 
-function pathOf(record: SecurityChange): SubjectPath {
+function pathOf(record: SecurityChange): LockKey {
   if (record.kind === 'clientQuota') return ['quotas', quotaKey(record)];
   const owner = ['rights', record.kind === 'accessRule' ? record.principal : `User:${record.user}`];
   if (record.kind === 'userDeletion' || record.removed) return owner;

@@ -18,8 +18,8 @@ import type {
   ReportReplicasRequest,
   ReportReplicasResponse,
 } from '@relevo/rpc/gen/cluster/controller';
-import { overDistance, type DistanceDeps } from '@relevo/base/distance';
-import { stretched } from '@relevo/base/local-health';
+import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/distance';
+import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { ControllerLocator } from './controller-locator.ts';
@@ -32,7 +32,7 @@ const DEADLINE_MS = 5000;
 /** At most this many redirects to another controller are followed in a row without a pause. */
 const HINTS_MAX = 3;
 
-export interface ControllerClientDeps extends DistanceDeps, LocalHealthDeps {
+export interface ControllerClientDeps extends ConnectLatencyDeps, LocalHealthDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -84,7 +84,7 @@ export class ControllerClient {
     this.#unsubscribe = publisher.onController(() => this.#locator.moved());
   }
 
-  /** Returns a shared channel to the presumed active controller. Report the outcome with `failed` or `worked`. */
+  /** Returns a shared channel to the presumed active controller. Report the outcome with `failed` or `succeeded`. */
   channel(): Channel {
     const address = this.#locator.address();
     const known = this.#channels.get(address);
@@ -103,7 +103,7 @@ export class ControllerClient {
   }
 
   worked(channel: Channel): void {
-    this.#locator.worked(channel.address);
+    this.#locator.succeeded(channel.address);
   }
 
   /**
@@ -113,7 +113,7 @@ export class ControllerClient {
   async tryOnce<Request, Response>(
     method: Method<Request, Response, 'unary'>,
     request: Request,
-    deadlineMs: number = stretched(this.#deps, this.#tryMs),
+    deadlineMs: number = stretchedTimeoutMs(this.#deps, this.#tryMs),
   ): Promise<Response> {
     const channel = this.channel();
     try {
@@ -155,9 +155,9 @@ export class ControllerClient {
     // includes it.
     const tryMs =
       options.tryMs === undefined
-        ? stretched(this.#deps, this.#tryMs)
-        : overDistance(this.#deps, options.tryMs);
-    const deadlineMs = overDistance(this.#deps, options.deadlineMs);
+        ? stretchedTimeoutMs(this.#deps, this.#tryMs)
+        : withConnectLatency(this.#deps, options.tryMs);
+    const deadlineMs = withConnectLatency(this.#deps, options.deadlineMs);
     const endMs = clock.monotonicMs() + deadlineMs;
     let last = '';
     let hints = 0;
@@ -215,7 +215,9 @@ export class ControllerClient {
    * Returns a deadline with room for two attempts, even if overload has lengthened their timeouts.
    */
   #defaultDeadline(): { readonly deadlineMs: number } {
-    return { deadlineMs: DEADLINE_MS + 2 * (stretched(this.#deps, this.#tryMs) - this.#tryMs) };
+    return {
+      deadlineMs: DEADLINE_MS + 2 * (stretchedTimeoutMs(this.#deps, this.#tryMs) - this.#tryMs),
+    };
   }
 
   close(): void {

@@ -11,7 +11,7 @@ export class ControllerLocator {
   #next = 0;
   #hint: string | undefined;
   /** The active controller according to this node's metadata, if a call to it has failed. It is then skipped. */
-  #doubted: ControllerInfo | undefined;
+  #suspectedDown: ControllerInfo | undefined;
 
   constructor(options: {
     /** host:port of every controller; at least one. */
@@ -25,7 +25,7 @@ export class ControllerLocator {
   address(): string {
     if (this.#hint !== undefined) return this.#hint;
     const known = this.#known();
-    if (known !== undefined && known !== this.#doubted) return known.address;
+    if (known !== undefined && known !== this.#suspectedDown) return known.address;
     const addresses = this.#addresses();
     const address = addresses[this.#next % addresses.length];
     if (address === undefined) throw new RangeError('a broker needs the address of a controller');
@@ -39,22 +39,22 @@ export class ControllerLocator {
   failed(address: string, error: unknown): boolean {
     const hint = controllerHint(error);
     const better = hint !== undefined && hint !== address;
-    if (this.#hint === undefined) this.#doubted = this.#known();
+    if (this.#hint === undefined) this.#suspectedDown = this.#known();
     if (!better && this.#hint === undefined) this.#next++;
     this.#hint = better ? hint : undefined;
     return better;
   }
 
   /** Notes that the controller at `address` has answered, so that further calls go to it too. */
-  worked(address: string): void {
+  succeeded(address: string): void {
     const known = this.#known();
     this.#hint = known?.address === address ? undefined : address;
-    if (this.#hint === undefined) this.#doubted = undefined;
+    if (this.#hint === undefined) this.#suspectedDown = undefined;
   }
 
   /** Forgets earlier redirects and failures. Call it when the metadata names another controller. */
   moved(): void {
     this.#hint = undefined;
-    this.#doubted = undefined;
+    this.#suspectedDown = undefined;
   }
 }

@@ -3,7 +3,7 @@ import { brokerId } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import type { SupportedFeatures } from '@relevo/controller/cluster/features';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
-import type { Component } from '../component.ts';
+import type { NodeComponent } from '../component.ts';
 import { CLIENT_PROTOCOLS } from '../config/client-protocols.ts';
 import { registeredApiAddresses } from '../config/http-config.ts';
 import type { NodeConfig } from '../config/node-config.ts';
@@ -49,7 +49,7 @@ export const controlledShutdown = (
   lifecycle: BrokerLifecycle,
   config: NodeConfig,
   { logger }: { readonly logger: Logger },
-): Component => ({
+): NodeComponent => ({
   name: 'controlled shutdown',
   stop: async (isAbrupt) => {
     const timeoutMs = isAbrupt ? 0 : config['controlled.shutdown.timeout.ms'];

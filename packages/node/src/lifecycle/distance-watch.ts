@@ -3,8 +3,8 @@
  * is estimated from the time that the controller takes to confirm a heartbeat: one round trip to
  * the controller, a wait for the next Raft heartbeat, and one round trip between the controllers.
  */
-import type { DistanceDeps } from '@relevo/base/distance';
-import { stretched, type LocalHealthDeps } from '@relevo/base/local-health';
+import type { ConnectLatencyDeps } from '@relevo/base/distance';
+import { stretchedTimeoutMs, type LocalHealthDeps } from '@relevo/base/local-health';
 import type { Ports } from '@relevo/base/ports';
 
 /**
@@ -24,15 +24,18 @@ const SLACK_MS = 20;
  * Returns a function to call with the time that each heartbeat took to be confirmed. It warns once
  * if the times stay longer than `cluster.round.trip.ms` allows for.
  */
-export function watchDistance(
-  deps: DistanceDeps & LocalHealthDeps & Pick<Ports, 'clock' | 'logger'>,
+export function watchControllerLatency(
+  deps: ConnectLatencyDeps & LocalHealthDeps & Pick<Ports, 'clock' | 'logger'>,
   quorumHeartbeatMs: number,
 ): (tookMs: number) => void {
   const { clock, logger, roundTripMs = 0 } = deps;
   let late: { readonly sinceMs: number; fastestMs: number; count: number } | undefined;
   let hasWarned = false;
   return (tookMs) => {
-    if (hasWarned || tookMs <= 2 * roundTripMs + stretched(deps, quorumHeartbeatMs + SLACK_MS)) {
+    if (
+      hasWarned ||
+      tookMs <= 2 * roundTripMs + stretchedTimeoutMs(deps, quorumHeartbeatMs + SLACK_MS)
+    ) {
       late = undefined;
       return;
     }

@@ -3,13 +3,13 @@
  * the broker is fenced. The node must then not tell a client that something does not exist.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
-import { isSettled } from '@relevo/base/ports';
+import { isWallClockSettled } from '@relevo/base/ports';
 import type { Clock, Timers } from '@relevo/base/ports';
 import { isUnfencingComplete } from '@relevo/controller/brokers/cold-start';
 import { METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { ControllerAdminClient } from './admin-client.ts';
-import type { Lease } from '@relevo/replicas/lease';
+import type { BrokerLease } from '@relevo/replicas/lease';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import type { BrokerLifecycle } from './broker-lifecycle.ts';
 
@@ -148,28 +148,28 @@ export class MetadataFreshness {
    * Why this node is out of touch with the cluster, and should get no traffic; undefined if it is
    * not.
    */
-  get cutOff(): string | undefined {
+  get isolationReason(): string | undefined {
     if (this.#publisher.controller() === undefined) return 'no active controller is known';
     const lifecycle = this.#lifecycle;
     if (lifecycle && lifecycle.brokerEpoch === undefined) return 'the broker is not registered yet';
     if (lifecycle?.fenced) return 'the broker is fenced';
-    return isSettled(this.#clock) ? undefined : UNSETTLED;
+    return isWallClockSettled(this.#clock) ? undefined : UNSETTLED;
   }
 
   /**
    * Returns the broker's lease: its right to act as a leader, which lasts while its heartbeats are
    * confirmed. It does not count while the time is in doubt, because a leader stamps and checks records by it.
    */
-  leaseOf(lifecycle: BrokerLifecycle): Lease {
+  leaseOf(lifecycle: BrokerLifecycle): BrokerLease {
     const clock = this.#clock;
     return {
-      isValid: () => lifecycle.hasStrictLease && isSettled(clock),
-      isValidOrExtended: () => !lifecycle.fenced && isSettled(clock),
-      leftMs: () => (isSettled(clock) ? lifecycle.leaseLeftMs : undefined),
+      isValid: () => lifecycle.hasStrictLease && isWallClockSettled(clock),
+      isValidOrExtended: () => !lifecycle.fenced && isWallClockSettled(clock),
+      leftMs: () => (isWallClockSettled(clock) ? lifecycle.leaseLeftMs : undefined),
       isCertain: () => lifecycle.certain,
       untilCertain: () => lifecycle.untilCertain(),
       whyInvalid: () =>
-        lifecycle.hasStrictLease ? `${UNSETTLED}: retry shortly` : this.#outOfTouch(),
+        lifecycle.hasStrictLease ? `${UNSETTLED}: retry shortly` : this.#isolationMessage(),
     };
   }
 
@@ -184,10 +184,10 @@ export class MetadataFreshness {
   }
 
   #refusal(): ApiError {
-    return new ApiError('LEADER_NOT_AVAILABLE', this.#outOfTouch());
+    return new ApiError('LEADER_NOT_AVAILABLE', this.#isolationMessage());
   }
 
-  #outOfTouch(): string {
+  #isolationMessage(): string {
     if (!this.#isInformed) {
       return 'this broker is starting and does not know the cluster yet: ask another broker';
     }

@@ -8,26 +8,26 @@ import type { Route } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { DiscoveryService } from '@relevo/rpc/gen/cluster/discovery';
 import type { NodeConfig } from '../config/node-config.ts';
-import type { OtherNodes } from '../metadata/other-nodes.ts';
+import type { PeerNodeClient } from '../metadata/other-nodes.ts';
 
 const CALL_BACK_MS = 1500;
 /** Timeout for asking another node to test a connection to this one. It must exceed the timeout of that test. */
 const ANSWER_MS = 2 * CALL_BACK_MS;
 
-export interface ReachabilityDeps {
+export interface NodeReachabilityDeps {
   readonly image: () => ClusterImage;
-  readonly otherNodes: OtherNodes;
+  readonly otherNodes: PeerNodeClient;
   /** Whether this node knows an active controller, and is not fenced. */
   readonly isServing: () => boolean;
 }
 
-export class Reachability {
+export class NodeReachability {
   readonly #nodeId: number;
   readonly #clusterId: string;
-  readonly #deps: ReachabilityDeps;
+  readonly #deps: NodeReachabilityDeps;
   readonly #calledBack = new Set<number>();
 
-  constructor(config: NodeConfig, deps: ReachabilityDeps) {
+  constructor(config: NodeConfig, deps: NodeReachabilityDeps) {
     this.#nodeId = config['node.id'];
     this.#clusterId = config['cluster.id'];
     this.#deps = deps;
@@ -63,7 +63,7 @@ export class Reachability {
   }
 
   /** Asks the other nodes to connect to this one. Returns the ids of the running nodes that still cannot. */
-  async whoCannotCall(): Promise<number[]> {
+  async nodesUnableToConnect(): Promise<number[]> {
     const request = { nodeId: this.#nodeId };
     const asked = [...this.#deps.otherNodes.addresses()].map(async ([id, address]) => {
       if (this.#calledBack.has(id)) return [];

@@ -10,7 +10,7 @@ import { replaceFileDurably } from '@relevo/log/files/checkpoint-file';
 import type { NodeConfig } from '../config/node-config.ts';
 import { StartError } from '../start-error.ts';
 
-export const retirementFile = (config: NodeConfig): string =>
+export const decommissionMarkerFile = (config: NodeConfig): string =>
   `${config['log.dir'].replace(/\/+$/, '')}/decommissioned`;
 
 const endOf = (config: NodeConfig): StartError =>
@@ -21,19 +21,24 @@ const endOf = (config: NodeConfig): StartError =>
   );
 
 /** Returns the reason not to start if the data directory is marked as decommissioned. */
-export const retirementOf = (
+export const decommissionedReason = (
   config: NodeConfig,
   { disk }: Pick<Ports, 'disk'>,
-): StartError | undefined => (disk.exists(retirementFile(config)) ? endOf(config) : undefined);
+): StartError | undefined =>
+  disk.exists(decommissionMarkerFile(config)) ? endOf(config) : undefined;
 
 /** Marks the data directory as decommissioned, and resolves with the reason to stop the node. */
-export async function retire(
+export async function markDecommissioned(
   config: NodeConfig,
   deps: Pick<Ports, 'disk' | 'logger'>,
 ): Promise<StartError> {
   const end = endOf(config);
   try {
-    await replaceFileDurably(deps.disk, retirementFile(config), utf8Encode(`${end.message}\n`));
+    await replaceFileDurably(
+      deps.disk,
+      decommissionMarkerFile(config),
+      utf8Encode(`${end.message}\n`),
+    );
   } catch (error) {
     deps.logger.warn('could not mark the data directory as decommissioned', {
       error: messageOf(error),

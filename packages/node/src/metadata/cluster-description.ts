@@ -4,7 +4,7 @@ import { describeDegradation } from '@relevo/controller/brokers/degradation';
 import type { ClusterImage } from '@relevo/controller/image';
 import { preferredLeader } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import { clusterTotals } from './cluster-totals.ts';
+import { partitionHealthCounts } from './cluster-totals.ts';
 import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
 
 /** At most this many partitions with a problem are listed. */
@@ -38,7 +38,7 @@ export interface BrokerDescription {
 }
 
 /** A partition without a leader, or with an offline replica. */
-export interface AilingPartition {
+export interface UnhealthyPartition {
   readonly topic: string;
   readonly partition: number;
   /** The broker that leads the partition; -1 if there is none. */
@@ -87,7 +87,7 @@ export interface ClusterDescription {
   /**
    * Up to 20 partitions that have no leader or an offline replica, those without a leader first.
    */
-  readonly ailing: readonly AilingPartition[];
+  readonly ailing: readonly UnhealthyPartition[];
   readonly features: readonly FeatureDescription[];
 }
 
@@ -142,7 +142,7 @@ export function describeCluster(
     observers: quorum.observers,
     vacantVotes: quorum.vacantVotes ?? [],
     topics: image.topicsById.size,
-    ...clusterTotals(image, options.topicDefaults),
+    ...partitionHealthCounts(image, options.topicDefaults),
     ailing: ailing(image),
     features: options.features,
     brokers: [...image.brokers.values()].map((broker) => {
@@ -166,9 +166,9 @@ export function describeCluster(
 }
 
 /** Lists a limited number of unhealthy partitions: first leaderless ones, then those with an offline replica. */
-function ailing(image: ClusterImage): AilingPartition[] {
-  const leaderless: AilingPartition[] = [];
-  const others: AilingPartition[] = [];
+function ailing(image: ClusterImage): UnhealthyPartition[] {
+  const leaderless: UnhealthyPartition[] = [];
+  const others: UnhealthyPartition[] = [];
   for (const { name, partitions } of image.topicsById.values()) {
     for (const [number, known] of partitions.entries()) {
       const { leader, offline } = known;

@@ -7,7 +7,7 @@ import { rackPolicyOf } from '@relevo/controller/topics/racks';
 import { topicSettings, type TopicSettings } from '@relevo/controller/settings/topic-config';
 
 /** The number of partitions, and of those with each problem. */
-export interface ClusterTotals {
+export interface PartitionHealthCounts {
   readonly partitions: number;
   /**
    * The number of partitions with a replica out of sync. Replicas that a reassignment is still
@@ -25,7 +25,10 @@ export interface ClusterTotals {
 }
 
 /** Counts all partitions, and those that are under-replicated, offline, and so on. */
-export function clusterTotals(image: ClusterImage, topicDefaults: TopicSettings): ClusterTotals {
+export function partitionHealthCounts(
+  image: ClusterImage,
+  topicDefaults: TopicSettings,
+): PartitionHealthCounts {
   const total = {
     partitions: 0,
     underReplicated: 0,

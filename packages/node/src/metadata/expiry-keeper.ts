@@ -5,21 +5,25 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import type { ExpiryClock, ExpiryPause } from '@relevo/base/expiry-clock';
-import { isSettled } from '@relevo/base/ports';
+import { isWallClockSettled } from '@relevo/base/ports';
 import type { Ports, TimerHandle } from '@relevo/base/ports';
-import type { NoteRun } from '@relevo/controller/commands';
-import { nextRun, pauseOf, recordsRuns } from '@relevo/controller/cluster/expiry-pause';
+import type { NoteClusterRunning } from '@relevo/controller/commands';
+import {
+  nextRun,
+  expiryPauseOf,
+  supportsRunRecords,
+} from '@relevo/controller/cluster/expiry-pause';
 import type { RunTime } from '@relevo/controller/cluster/expiry-pause';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { LastRun } from '@relevo/controller/parts/expiry';
-import type { Component } from '../component.ts';
+import type { NodeComponent } from '../component.ts';
 import type { NodeSettings } from '../config/node-settings.ts';
 
 const REVIEW_EVERY_MS = 1000;
 /** How often the log repeats that deletion is paused. */
 const REMINDER_MS = 3_600_000;
 
-export interface ExpiryKeeperDeps extends Pick<Ports, 'clock' | 'timers' | 'logger' | 'metrics'> {
+export interface RetentionClockDeps extends Pick<Ports, 'clock' | 'timers' | 'logger' | 'metrics'> {
   readonly image: () => ClusterImage;
   readonly settings: NodeSettings;
   readonly controller: () => Recorder | undefined;
@@ -28,20 +32,20 @@ export interface ExpiryKeeperDeps extends Pick<Ports, 'clock' | 'timers' | 'logg
 /** This node's controller. */
 interface Recorder {
   isActive(): boolean;
-  execute(command: NoteRun): Promise<unknown>;
+  execute(command: NoteClusterRunning): Promise<unknown>;
 }
 
-export class ExpiryKeeper implements ExpiryClock, Component {
+export class RetentionClock implements ExpiryClock, NodeComponent {
   readonly name = 'expiry clock';
-  readonly #deps: ExpiryKeeperDeps;
+  readonly #deps: RetentionClockDeps;
   readonly #pauses: boolean;
   #unrecorded: LastRun | undefined;
   #timer: TimerHandle | undefined;
   #isRecording = false;
   /** The pause that the log has last named, and when by the monotonic clock. */
-  #told: (ExpiryPause & { readonly atMs: number }) | undefined;
+  #loggedPause: (ExpiryPause & { readonly atMs: number }) | undefined;
 
-  constructor(deps: ExpiryKeeperDeps, { pauses }: { readonly pauses: boolean }) {
+  constructor(deps: RetentionClockDeps, { pauses }: { readonly pauses: boolean }) {
     this.#deps = deps;
     this.#pauses = pauses;
     deps.metrics.measure(
@@ -53,19 +57,19 @@ export class ExpiryKeeper implements ExpiryClock, Component {
 
   nowMs(): number {
     const { clock } = this.#deps;
-    const trustedMs = isSettled(clock) ? Infinity : (this.#last?.ranMs ?? 0);
+    const trustedMs = isWallClockSettled(clock) ? Infinity : (this.#last?.ranMs ?? 0);
     return Math.min(clock.wallMs(), trustedMs, this.pause()?.heldMs ?? Infinity);
   }
 
   pause(): ExpiryPause | undefined {
     const last = this.#last;
-    return last && pauseOf(last, this.#time());
+    return last && expiryPauseOf(last, this.#time());
   }
 
   readonly start = (): void => {
     this.#timer = this.#deps.timers.after(REVIEW_EVERY_MS, this.start);
     this.#review();
-    if (isSettled(this.#deps.clock)) this.#tell();
+    if (isWallClockSettled(this.#deps.clock)) this.#logPause();
   };
 
   /** Reviews at once, so that a setting that is lowered only for a moment ends the pause. */
@@ -85,10 +89,10 @@ export class ExpiryKeeper implements ExpiryClock, Component {
 
   #review(): void {
     const { clock, logger, timers } = this.#deps;
-    if (!isSettled(clock)) return;
+    if (!isWallClockSettled(clock)) return;
     const [image, time, controller] = [this.#deps.image(), this.#time(), this.#deps.controller()];
     if (image.lastRun === undefined) this.#unrecorded = nextRun(this.#unrecorded, time);
-    if (controller?.isActive() !== true || !recordsRuns(image) || this.#isRecording) return;
+    if (controller?.isActive() !== true || !supportsRunRecords(image) || this.#isRecording) return;
     if (nextRun(image.lastRun, time) === image.lastRun) return;
     this.#isRecording = true;
     timers.soon(() => {
@@ -102,16 +106,16 @@ export class ExpiryKeeper implements ExpiryClock, Component {
     });
   }
 
-  #tell(): void {
+  #logPause(): void {
     const { clock, logger } = this.#deps;
-    const [pause, told, atMs] = [this.pause(), this.#told, clock.monotonicMs()];
+    const [pause, told, atMs] = [this.pause(), this.#loggedPause, clock.monotonicMs()];
     if (pause === undefined) {
       if (told !== undefined) logger.info('deletion by age goes on');
-      this.#told = undefined;
+      this.#loggedPause = undefined;
       return;
     }
     if (told?.untilMs === pause.untilMs && atMs - told.atMs < REMINDER_MS) return;
-    this.#told = { ...pause, atMs };
+    this.#loggedPause = { ...pause, atMs };
     logger.warn(
       'deletion by age is paused: more than a day has passed since the cluster last ran',
       {

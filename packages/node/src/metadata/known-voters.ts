@@ -6,14 +6,14 @@
  * If the node cannot find an active controller, it asks all nodes that it knows who the voters are.
  * Their answers may be outdated, so it tries those addresses, but does not save them.
  */
-import { overDistance, type DistanceDeps } from '@relevo/base/distance';
+import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/distance';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
 import type { Ports, Route, TimerHandle } from '@relevo/base/ports';
 import {
   decodeCheckpoint,
   encodeCheckpoint,
-  readHint,
+  readFileIfReadable,
   replaceFileDurably,
 } from '@relevo/log/files/checkpoint-file';
 import { DiscoveryService } from '@relevo/rpc/gen/cluster/discovery';
@@ -36,7 +36,8 @@ const ANSWER_MS = 1000;
  */
 const WARN_EVERY = 5;
 
-export interface KnownVotersDeps extends DistanceDeps, Pick<Ports, 'disk' | 'timers' | 'logger'> {
+export interface KnownVotersDeps
+  extends ConnectLatencyDeps, Pick<Ports, 'disk' | 'timers' | 'logger'> {
   readonly dial: Ports['transport']['dial'];
   /** Whether this node has no contact with an active controller. */
   readonly isLost: () => boolean;
@@ -61,7 +62,7 @@ export class KnownVoters {
     this.#config = config;
     this.#deps = deps;
     this.#path = `${root}/${FILE}`;
-    const bytes = readHint(deps.disk, this.#path);
+    const bytes = readFileIfReadable(deps.disk, this.#path);
     const lines = (bytes && decodeCheckpoint(bytes)) ?? [];
     const stored = (kind: string): Voter[] =>
       lines.flatMap((line) => {
@@ -182,7 +183,7 @@ export class KnownVoters {
     const channel = this.#deps.dial(address);
     try {
       const request = { clusterId: this.#config['cluster.id'] };
-      const options = { deadlineMs: overDistance(this.#deps, ANSWER_MS) };
+      const options = { deadlineMs: withConnectLatency(this.#deps, ANSWER_MS) };
       const { voters, history } = await channel.call(
         DiscoveryService.findControllers,
         request,

@@ -6,7 +6,7 @@
  * message is due every 250 ms). It also switches if its controller has known no quorum leader for a
  * second, because that controller may be cut off and have stale metadata.
  */
-import { overDistance, type DistanceDeps } from '@relevo/base/distance';
+import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/distance';
 import { brokerId, logIndex, term } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
@@ -23,14 +23,14 @@ import type {
 import { NODE_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { ControllerService, followMetadataRequest } from '@relevo/rpc/gen/cluster/controller';
 import type { MetadataLogPart } from '@relevo/rpc/gen/cluster/controller';
-import { stretched } from '@relevo/base/local-health';
+import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { NodeConfig } from '../config/node-config.ts';
-import { startError } from '../start-error.ts';
+import { toStartError } from '../start-error.ts';
 import type { StartError } from '../start-error.ts';
 import type { KnownVoters } from './known-voters.ts';
 import type { MetadataPublisher } from './metadata-publisher.ts';
-import { imageOf } from './record-codec.ts';
+import { imageFromSnapshot } from './record-codec.ts';
 
 /**
  * A broker fetches metadata from another controller if its current one has sent nothing for this
@@ -38,7 +38,7 @@ import { imageOf } from './record-codec.ts';
  */
 const SILENCE_MS = 1000;
 
-export interface MetadataFollowerDeps extends DistanceDeps, LocalHealthDeps {
+export interface MetadataFollowerDeps extends ConnectLatencyDeps, LocalHealthDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -58,7 +58,10 @@ export interface MetadataFollowerOptions {
   readonly nodeId: BrokerId;
 }
 
-export const createFollower = (config: NodeConfig, deps: MetadataFollowerDeps): MetadataFollower =>
+export const createMetadataFollower = (
+  config: NodeConfig,
+  deps: MetadataFollowerDeps,
+): MetadataFollower =>
   new MetadataFollower(deps, {
     nodeId: brokerId(config['node.id']),
     clusterId: config['cluster.id'],
@@ -77,7 +80,7 @@ export class MetadataFollower {
   #lastLeaderMs = 0;
   #knowsLeader = false;
   /** The pieces received so far of a snapshot that is sent in several messages. */
-  #pieces: MetadataLogPart['snapshotRecords'][] = [];
+  #snapshotChunks: MetadataLogPart['snapshotRecords'][] = [];
   #closed = false;
 
   constructor(deps: MetadataFollowerDeps, options: MetadataFollowerOptions) {
@@ -111,7 +114,7 @@ export class MetadataFollower {
       throw new RangeError('the metadata follower needs the address of a controller');
     const channel = transport.dial(address);
     this.#channel = channel;
-    this.#pieces = [];
+    this.#snapshotChunks = [];
     this.#lastPartMs = clock.monotonicMs();
     this.#lastLeaderMs = this.#lastPartMs;
     const request = followMetadataRequest({
@@ -124,7 +127,8 @@ export class MetadataFollower {
         if (this.#channel === channel) this.#received(part);
       },
       onEnd: (error) => {
-        if (this.#channel === channel) this.#moveOn(error?.message ?? 'it ended the stream');
+        if (this.#channel === channel)
+          this.#tryNextController(error?.message ?? 'it ended the stream');
       },
     });
     this.#watch();
@@ -136,7 +140,7 @@ export class MetadataFollower {
     } catch (error) {
       // Metadata that cannot be applied is fatal, because any other controller would send the same.
       this.close();
-      this.#deps.onFatal(startError(error));
+      this.#deps.onFatal(toStartError(error));
     }
   }
 
@@ -144,10 +148,10 @@ export class MetadataFollower {
     const { clock, publisher } = this.#deps;
     this.#lastPartMs = clock.monotonicMs();
     this.#failures = 0;
-    if (part.snapshotRecords.length > 0) this.#pieces.push(part.snapshotRecords);
+    if (part.snapshotRecords.length > 0) this.#snapshotChunks.push(part.snapshotRecords);
     if (part.snapshot !== undefined) {
-      const records = [...this.#pieces.splice(0), part.snapshot.records].flat();
-      publisher.restoreImage(imageOf({ ...part.snapshot, records }));
+      const records = [...this.#snapshotChunks.splice(0), part.snapshot.records].flat();
+      publisher.restoreImage(imageFromSnapshot({ ...part.snapshot, records }));
     }
     if (part.entries.length > 0) {
       publisher.applyCommitted(
@@ -176,14 +180,15 @@ export class MetadataFollower {
   #watch(): void {
     this.#watchdog = this.#deps.timers.after(SILENCE_MS / 4, () => {
       const nowMs = this.#deps.clock.monotonicMs();
-      const silenceMs = overDistance(this.#deps, stretched(this.#deps, SILENCE_MS));
-      if (nowMs - this.#lastPartMs > silenceMs) this.#moveOn('it was silent');
-      else if (nowMs - this.#lastLeaderMs > silenceMs) this.#moveOn('it knows no leader');
+      const silenceMs = withConnectLatency(this.#deps, stretchedTimeoutMs(this.#deps, SILENCE_MS));
+      if (nowMs - this.#lastPartMs > silenceMs) this.#tryNextController('it was silent');
+      else if (nowMs - this.#lastLeaderMs > silenceMs)
+        this.#tryNextController('it knows no leader');
       else this.#watch();
     });
   }
 
-  #moveOn(reason: string): void {
+  #tryNextController(reason: string): void {
     const { timers, random, logger } = this.#deps;
     logger.debug('following the metadata log from another controller', {
       left: this.#channel?.address,

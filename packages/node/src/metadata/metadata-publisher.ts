@@ -88,7 +88,7 @@ export class MetadataPublisher {
       fresh.push({ index, term, records: decodeRecords(data) });
     }
     if (fresh.length === 0) return;
-    const next = foldAll(this.#image, fresh) ?? this.#foldOneByOne(fresh);
+    const next = foldAll(this.#image, fresh) ?? this.#applyOneByOne(fresh);
     this.#publish(next.delta, next.image);
   }
 
@@ -97,7 +97,7 @@ export class MetadataPublisher {
    * metadata so far. Such an entry should not exist, because the controller applies its changes
    * before writing them. If one does, every node skips it in the same way, and can still start.
    */
-  #foldOneByOne(entries: readonly FreshEntry[]): { image: ClusterImage; delta: MetadataDelta } {
+  #applyOneByOne(entries: readonly FreshEntry[]): { image: ClusterImage; delta: MetadataDelta } {
     let image = this.#image;
     for (const entry of entries) {
       const next = foldAll(image, [entry]);
@@ -140,7 +140,7 @@ export class MetadataPublisher {
 }
 
 /** Builds the cluster metadata from a snapshot and the log entries after it, which need not be committed. */
-export function imageOf(
+export function imageFromSnapshotAndLog(
   snapshot: Uint8Array | undefined,
   entries: readonly CommittedEntry[],
 ): ClusterImage {

@@ -1,20 +1,20 @@
 /** Lists the other controllers and brokers, and makes rare calls to them that need no active controller. */
-import { overDistance, type DistanceDeps } from '@relevo/base/distance';
+import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/distance';
 import { RpcError } from '@relevo/base/ports';
 import type { Method, Ports } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { KnownVoters } from './known-voters.ts';
 
-export interface OtherNodesDeps extends DistanceDeps, Pick<Ports, 'transport'> {
+export interface PeerNodeClientDeps extends ConnectLatencyDeps, Pick<Ports, 'transport'> {
   readonly image: () => ClusterImage;
   readonly known: Pick<KnownVoters, 'members'>;
 }
 
-export class OtherNodes {
+export class PeerNodeClient {
   readonly #nodeId: number;
-  readonly #deps: OtherNodesDeps;
+  readonly #deps: PeerNodeClientDeps;
 
-  constructor(nodeId: number, deps: OtherNodesDeps) {
+  constructor(nodeId: number, deps: PeerNodeClientDeps) {
     this.#nodeId = nodeId;
     this.#deps = deps;
   }
@@ -38,7 +38,7 @@ export class OtherNodes {
   ): Promise<Response | 'tooOld' | 'silent'> {
     const channel = this.#deps.transport.dial(address);
     try {
-      const deadlineMs = overDistance(this.#deps, timeoutMs);
+      const deadlineMs = withConnectLatency(this.#deps, timeoutMs);
       return await channel.call(method, request, { deadlineMs });
     } catch (error) {
       return error instanceof RpcError && error.status === 'UNIMPLEMENTED' ? 'tooOld' : 'silent';

@@ -12,14 +12,14 @@ import { StartError } from '../start-error.ts';
 const ASK_AGAIN_MS = 1000;
 const ANSWER_TIMEOUT_MS = 2000;
 
-export interface QuorumNamesDeps {
+export interface VoterAddressCheckDeps {
   readonly transport: Pick<Transport, 'probe'>;
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
 }
 
-export interface QuorumNamesOptions {
+export interface VoterAddressCheckOptions {
   readonly voters: () => readonly Voter[];
   /**
    * If the host names of a majority of the voters cannot be resolved for this long, `onUnknown` is
@@ -30,25 +30,25 @@ export interface QuorumNamesOptions {
   readonly onUnknown: (reason: string) => void;
 }
 
-export const createQuorumNames = (
+export const createVoterAddressCheck = (
   config: NodeConfig,
-  deps: QuorumNamesDeps & { readonly onFatal: (reason: StartError) => void },
-  voters: QuorumNamesOptions['voters'],
-): QuorumNames =>
-  new QuorumNames(deps, {
+  deps: VoterAddressCheckDeps & { readonly onFatal: (reason: StartError) => void },
+  voters: VoterAddressCheckOptions['voters'],
+): VoterAddressCheck =>
+  new VoterAddressCheck(deps, {
     voters,
     timeoutMs: config['controller.quorum.resolve.timeout.ms'],
     onUnknown: (reason) => deps.onFatal(new StartError('failed', reason)),
   });
 
-export class QuorumNames {
-  readonly #deps: QuorumNamesDeps;
-  readonly #options: QuorumNamesOptions;
+export class VoterAddressCheck {
+  readonly #deps: VoterAddressCheckDeps;
+  readonly #options: VoterAddressCheckOptions;
   #timer: TimerHandle | undefined;
   #endMs = 0;
   #closed = false;
 
-  constructor(deps: QuorumNamesDeps, options: QuorumNamesOptions) {
+  constructor(deps: VoterAddressCheckDeps, options: VoterAddressCheckOptions) {
     this.#deps = deps;
     this.#options = options;
   }

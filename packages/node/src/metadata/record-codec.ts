@@ -37,14 +37,14 @@ export const decodeRecords = (data: Uint8Array): readonly MetadataRecord[] =>
  * Converts the cluster metadata to a protobuf snapshot. The ids of deleted topics go into a field
  * of their own, and not among the records, so that older nodes can ignore them.
  */
-export const snapshotOf = (image: ClusterImage): MetadataSnapshot => ({
+export const imageToSnapshot = (image: ClusterImage): MetadataSnapshot => ({
   index: image.index,
   term: image.term,
-  records: imageToRecords(image).filter(isOfLog).map(toWire),
+  records: imageToRecords(image).filter(isOfLog).map(metadataRecordToWire),
   deletedTopicIds: [...image.deletedTopics],
 });
 
-export const imageOf = (snapshot: MetadataSnapshot): ClusterImage => {
+export const imageFromSnapshot = (snapshot: MetadataSnapshot): ClusterImage => {
   const deleted = valid(
     definitionOf('deletedTopics').parse({ topicIds: snapshot.deletedTopicIds }),
   );
@@ -60,16 +60,16 @@ const isOfLog = (record: MetadataRecord): record is LogRecord => record.kind !==
 
 /** Encodes an image as a snapshot. Equal images produce equal bytes. */
 export const encodeSnapshot = (image: ClusterImage): Uint8Array =>
-  MetadataSnapshotCodec.encode(snapshotOf(image));
+  MetadataSnapshotCodec.encode(imageToSnapshot(image));
 
 const RECORDS_PER_TURN = 5000;
 
 /** Like `encodeSnapshot`, but yields to the event loop during a large image, so that heartbeats are not delayed. */
-export function encodeSnapshotInTurns(
+export function encodeSnapshotYielding(
   image: ClusterImage,
   timers: Timers,
 ): Uint8Array | Promise<Uint8Array> {
-  const snapshot = snapshotOf(image);
+  const snapshot = imageToSnapshot(image);
   return snapshot.records.length <= RECORDS_PER_TURN
     ? MetadataSnapshotCodec.encode(snapshot)
     : inTurns(snapshot, timers);
@@ -96,7 +96,7 @@ const validated = new WeakMap<Uint8Array, ClusterImage>();
 export function decodeSnapshot(bytes: Uint8Array): ClusterImage {
   const known = validated.get(bytes);
   validated.delete(bytes);
-  return known ?? imageOf(MetadataSnapshotCodec.decode(bytes));
+  return known ?? imageFromSnapshot(MetadataSnapshotCodec.decode(bytes));
 }
 
 /** Converts a record to its protobuf message. Asserts that a restarting node could read it back. */
@@ -104,11 +104,11 @@ function validToWire(record: MetadataRecord): WireRecord {
   const problem = validateRecord(record);
   assert(problem === undefined, 'only valid records are proposed', { kind: record.kind, problem });
   assert(isOfLog(record), 'records for snapshots are not proposed', { kind: record.kind });
-  return toWire(record);
+  return metadataRecordToWire(record);
 }
 
 /** Converts a protobuf message to a metadata record. Throws a RangeError if the record is invalid. */
-const validFromWire = (wire: WireRecord): MetadataRecord => valid(fromWire(wire));
+const validFromWire = (wire: WireRecord): MetadataRecord => valid(metadataRecordFromWire(wire));
 
 function valid(record: MetadataRecord): MetadataRecord {
   const problem = validateRecord(record);
@@ -117,7 +117,7 @@ function valid(record: MetadataRecord): MetadataRecord {
 }
 
 /** What is wrong with the data of a log entry; undefined if `decodeRecords` accepts it. */
-export const validateData = (data: Uint8Array): string | undefined =>
+export const validateEntryData = (data: Uint8Array): string | undefined =>
   problemOf(() => decodeRecords(data));
 
 /** Checks that `bytes` is a valid metadata snapshot taken at log index `index`. Returns the problem, if any. */
@@ -137,7 +137,7 @@ function problemOf(read: () => unknown): string | undefined {
   }
 }
 
-export function toWire(record: LogRecord): WireRecord {
+export function metadataRecordToWire(record: LogRecord): WireRecord {
   return { record: bodyOf(record) };
 }
 
@@ -201,7 +201,7 @@ function piecesOf(ids: readonly number[], each: number): readonly number[][] {
 }
 
 /** Converts a protobuf message to a metadata record. Throws for an unknown kind of record, or an invalid id. */
-export function fromWire({ record }: WireRecord): LogRecord {
+export function metadataRecordFromWire({ record }: WireRecord): LogRecord {
   switch (record?.case) {
     case 'partitionsCreation': {
       const { replicationFactor, replicas, ...rest } = record.value;

@@ -9,7 +9,7 @@ import {
 import type { LevelRange, SupportedFeatures } from '@relevo/controller/cluster/features';
 import { FeaturesService } from '@relevo/rpc/gen/cluster/features';
 import type { SupportedFeature } from '@relevo/rpc/gen/cluster/features';
-import type { Component } from '../component.ts';
+import type { NodeComponent } from '../component.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import { StartError } from '../start-error.ts';
 
@@ -39,7 +39,7 @@ export const featuresFromWire = (features: readonly SupportedFeature[]): Support
 export const featuresComponent = (
   supported: SupportedFeatures,
   { onFatal }: { readonly onFatal: (reason: StartError) => void },
-): Component => ({
+): NodeComponent => ({
   name: 'feature levels',
   routes: () => [
     route(FeaturesService.getSupportedFeatures, () =>

@@ -3,7 +3,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import { BacklogsService, backlog } from '@relevo/rpc/gen/cluster/backlog';
-import type { Connections } from './connections.ts';
+import type { BrokerConnections } from './connections.ts';
 
 /** Timeout for asking a leader for its offsets. It is short, since one slow leader delays the whole lag report. */
 const DEADLINE_MS = 2_000;
@@ -48,13 +48,13 @@ export interface BacklogTransaction {
  * Asks a broker for each partition's start and end offsets, and for the first record at or after a
  * given offset. Partitions that the broker does not lead are missing from the answer.
  */
-export type AskBacklogs = (
+export type FetchBacklogs = (
   broker: BrokerId,
   positions: readonly BacklogPosition[],
 ) => Promise<readonly Backlog[]>;
 
-export const askBacklogs =
-  (connections: Connections): AskBacklogs =>
+export const fetchBacklogs =
+  (connections: BrokerConnections): FetchBacklogs =>
   async (broker, positions) =>
     (await connections.call(broker, BacklogsService.getBacklogs, { positions }, DEADLINE_MS))
       .backlogs;

@@ -16,14 +16,25 @@ import { sizeLimits } from '@relevo/controller/cluster/size-limits';
 import { CoordinatorsService } from '@relevo/rpc/gen/cluster/coordinators';
 import type { CallBatch, CallPart } from '@relevo/rpc/gen/cluster/coordinators';
 import { PeersService } from '@relevo/rpc/gen/cluster/peers';
-import type { Component } from '../component.ts';
-import { CallOutbox, errorIn, errorPart, valueIn, valuePart } from './call-parts.ts';
-import { MalformedMessage, checked, checkedRequest, checkedResponse } from './calls/schema.ts';
-import type { Call, Stream } from './calls/schema.ts';
-import { Connections, NoAnswer } from './connections.ts';
-import type { ConnectionsDeps } from './connections.ts';
-import { Link } from './link.ts';
-import type { LinkOptions, Sender } from './link.ts';
+import type { NodeComponent } from '../component.ts';
+import {
+  CallOutbox,
+  decodeErrorPart,
+  encodeErrorPart,
+  decodeValuePart,
+  encodeValuePart,
+} from './call-parts.ts';
+import {
+  MalformedMessage,
+  validateAgainstSchema,
+  validateCallRequest,
+  validateCallResponse,
+} from './calls/schema.ts';
+import type { CallDefinition, StreamDefinition } from './calls/schema.ts';
+import { BrokerConnections, NoAnswerError } from './connections.ts';
+import type { BrokerConnectionsDeps } from './connections.ts';
+import { MultiplexedLink } from './link.ts';
+import type { MultiplexedLinkOptions, LinkSender } from './link.ts';
 import { openLocalStream } from './local-stream.ts';
 import { mapEvents, mapStream } from './mapped-stream.ts';
 
@@ -66,7 +77,7 @@ type StreamHandler<Head, Request, Response> = (
   stream: MessageStream<Response>,
 ) => StreamEvents<Request>;
 
-export interface BrokerCallsDeps extends ConnectionsDeps {
+export interface BrokerCallsDeps extends BrokerConnectionsDeps {
   readonly logger: Logger;
 }
 
@@ -74,13 +85,13 @@ interface Handler extends Pick<CallOptions<unknown, unknown>, 'attach'> {
   readonly serve: (request: unknown) => Promise<unknown>;
 }
 
-export class BrokerCalls extends Connections implements Component {
+export class BrokerCalls extends BrokerConnections implements NodeComponent {
   readonly name = 'calls between brokers';
   readonly #localId: BrokerId;
   readonly #deps: BrokerCallsDeps;
   readonly #handlers = new Map<string, Handler>();
   readonly #streamHandlers = new Map<string, StreamHandler<CallPart, CallPart, CallPart>>();
-  readonly #lanes = new Map<string, Link<CallPart, CallPart>>();
+  readonly #lanes = new Map<string, MultiplexedLink<CallPart, CallPart>>();
   readonly #linkedRoutes: Route[] = [];
 
   constructor(localId: BrokerId, deps: BrokerCallsDeps) {
@@ -99,21 +110,22 @@ export class BrokerCalls extends Connections implements Component {
    * broker.
    */
   define<Request, Response>(
-    call: Call<Request, Response>,
+    call: CallDefinition<Request, Response>,
     handler: NoInfer<(request: Request) => Promise<Response>>,
     options: NoInfer<CallOptions<Request, Response>> = {},
   ): BrokerCall<Request, Response> {
     const { name } = call;
     const { attach } = options;
     assert(!this.#handlers.has(name), `the call "${name}" is defined once`);
-    const serve = (request: unknown): Promise<unknown> => handler(checkedRequest(call, request));
+    const serve = (request: unknown): Promise<unknown> =>
+      handler(validateCallRequest(call, request));
     this.#handlers.set(name, { serve, ...(attach && { attach }) });
     return this.sender(call, options, handler);
   }
 
   /** Returns a function that sends `call` to any broker. If that is the local broker, it runs `handler` directly. */
   sender<Request, Response>(
-    call: Call<Request, Response>,
+    call: CallDefinition<Request, Response>,
     { lane = '', attach, older }: NoInfer<CallOptions<Request, Response>> = {},
     handler?: NoInfer<(request: Request) => Promise<Response>>,
   ): BrokerCall<Request, Response> {
@@ -125,14 +137,20 @@ export class BrokerCalls extends Connections implements Component {
       try {
         if (older !== undefined && this.#isBelowLevel)
           return await older(broker, request, deadlineMs);
-        const answer = await link.call(broker, (id) => valuePart(id, name, request), deadlineMs);
-        const error = errorIn(answer);
+        const answer = await link.call(
+          broker,
+          (id) => encodeValuePart(id, name, request),
+          deadlineMs,
+        );
+        const error = decodeErrorPart(answer);
         if (error !== undefined) throw error;
-        return checkedResponse(call, request, valueIn(answer));
+        return validateCallResponse(call, request, decodeValuePart(answer));
       } catch (error) {
         // A malformed response counts as no answer, not as a refusal: the call may have had its
         // effect.
-        throw error instanceof MalformedMessage ? new NoAnswer(broker, this.#report(error)) : error;
+        throw error instanceof MalformedMessage
+          ? new NoAnswerError(broker, this.#report(error))
+          : error;
       }
     };
   }
@@ -143,13 +161,13 @@ export class BrokerCalls extends Connections implements Component {
    * is the fallback that is used while `metadata.version` is below 7.
    */
   defineStream<Head, Request, Response>(
-    { name, ...schemas }: Stream<Head, Request, Response>,
+    { name, ...schemas }: StreamDefinition<Head, Request, Response>,
     handler: NoInfer<StreamHandler<Head, Request, Response>>,
     older?: NoInfer<BrokerStream<Head, Request, Response>>,
   ): BrokerStream<Head, Request, Response> {
     assert(!this.#streamHandlers.has(name), `the stream "${name}" is defined once`);
     const read = <Value>(what: keyof typeof schemas, part: CallPart): Value =>
-      checked(schemas[what], valueIn(part), `"${name}": ${what}`);
+      validateAgainstSchema(schemas[what], decodeValuePart(part), `"${name}": ${what}`);
     this.#streamHandlers.set(name, (head, stream) =>
       mapEvents(handler(read('head', head), mapStream(stream, partOf)), (part) =>
         read('request', part),
@@ -172,7 +190,7 @@ export class BrokerCalls extends Connections implements Component {
         onDrain: () => events.onDrain?.(),
         onEnd: (error) => events.onEnd(error),
       });
-      stream.send(valuePart(0, name, head));
+      stream.send(encodeValuePart(0, name, head));
       return mapStream(stream, partOf);
     };
   }
@@ -183,11 +201,11 @@ export class BrokerCalls extends Connections implements Component {
    */
   link<Request, Response>(
     method: Method<Request, Response, 'bidi'>,
-    options: LinkOptions<Request, Response>,
-  ): Link<Request, Response> {
-    const open = (broker: BrokerId, events: StreamEvents<Response>): Sender<Request> =>
+    options: MultiplexedLinkOptions<Request, Response>,
+  ): MultiplexedLink<Request, Response> {
+    const open = (broker: BrokerId, events: StreamEvents<Response>): LinkSender<Request> =>
       this.open(broker, method, events, false);
-    return new Link(this.#deps.timers, open, options);
+    return new MultiplexedLink(this.#deps.timers, open, options);
   }
 
   /**
@@ -226,8 +244,8 @@ export class BrokerCalls extends Connections implements Component {
     return levelOf(this.#deps.image().features, METADATA_VERSION) < PEERS_LEVEL;
   }
 
-  #newLane(hasBackPressure: boolean): Link<CallPart, CallPart> {
-    const open = (broker: BrokerId, events: StreamEvents<CallPart>): Sender<CallPart> => {
+  #newLane(hasBackPressure: boolean): MultiplexedLink<CallPart, CallPart> {
+    const open = (broker: BrokerId, events: StreamEvents<CallPart>): LinkSender<CallPart> => {
       const batches: StreamEvents<CallBatch> = {
         onMessage: ({ parts }) => {
           for (const part of parts) events.onMessage(part);
@@ -242,7 +260,7 @@ export class BrokerCalls extends Connections implements Component {
         cancel: (error) => stream.cancel(error),
       };
     };
-    return new Link(this.#deps.timers, open, { idOf: ({ id }) => id, hasBackPressure });
+    return new MultiplexedLink(this.#deps.timers, open, { idOf: ({ id }) => id, hasBackPressure });
   }
 
   #outboxOf(stream: MessageStream<CallBatch>): CallOutbox {
@@ -269,9 +287,11 @@ export class BrokerCalls extends Connections implements Component {
     const { id, name } = part;
     try {
       if (handler === undefined) throw this.#unknown(name);
-      outbox.add(valuePart(id, '', await handler.serve(valueIn(part))));
+      outbox.add(encodeValuePart(id, '', await handler.serve(decodeValuePart(part))));
     } catch (error) {
-      outbox.add(errorPart(id, error instanceof ApiError ? error : this.#failed(name, error)));
+      outbox.add(
+        encodeErrorPart(id, error instanceof ApiError ? error : this.#failed(name, error)),
+      );
     }
   }
 
@@ -318,4 +338,4 @@ export class BrokerCalls extends Connections implements Component {
   }
 }
 
-const partOf = (value: unknown): CallPart => valuePart(0, '', value);
+const partOf = (value: unknown): CallPart => encodeValuePart(0, '', value);

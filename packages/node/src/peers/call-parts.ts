@@ -11,13 +11,13 @@ const ATTACHMENT = '$attachment';
 const BATCH_BYTES = 1024 * 1024;
 const PART_OVERHEAD_BYTES = 256;
 
-export function valuePart(id: number, name: string, value: unknown): CallPart {
+export function encodeValuePart(id: number, name: string, value: unknown): CallPart {
   const attachments: Uint8Array[] = [];
   const json = value === undefined ? '' : JSON.stringify(detach(value, attachments));
   return callPart({ id, name, json, attachments });
 }
 
-export function valueIn({ json, attachments }: CallPart): unknown {
+export function decodeValuePart({ json, attachments }: CallPart): unknown {
   if (json === '') return undefined;
   if (attachments.length === 0) return parseJson(json);
   return parseJson(json, (_, inner: unknown) =>
@@ -27,10 +27,10 @@ export function valueIn({ json, attachments }: CallPart): unknown {
   );
 }
 
-export const errorPart = (id: number, { code, message }: ApiError): CallPart =>
+export const encodeErrorPart = (id: number, { code, message }: ApiError): CallPart =>
   callPart({ id, error: ERRORS[code].number, message });
 
-export const errorIn = ({ error, message }: CallPart): ApiError | undefined =>
+export const decodeErrorPart = ({ error, message }: CallPart): ApiError | undefined =>
   error === 0 ? undefined : new ApiError(errorCodeOf(error), message);
 
 /**

@@ -16,7 +16,7 @@ const USERS_MAX = 100;
 /**
  * Another broker did not answer a call. The call may still be carried out, even after later calls.
  */
-export class NoAnswer extends ApiError {
+export class NoAnswerError extends ApiError {
   constructor(broker: BrokerId, reason: string) {
     const message = `broker ${broker} does not answer (${reason}): try again shortly`;
     super('COORDINATOR_NOT_AVAILABLE', message);
@@ -26,7 +26,7 @@ export class NoAnswer extends ApiError {
 /**
  * What the connections to other brokers need. `transport` authenticates as a member of the cluster.
  */
-export interface ConnectionsDeps extends Pick<Ports, 'clock' | 'timers' | 'transport'> {
+export interface BrokerConnectionsDeps extends Pick<Ports, 'clock' | 'timers' | 'transport'> {
   readonly image: () => {
     readonly features: FeatureLevels;
     readonly brokers: ReadonlyMap<BrokerId, Pick<BrokerImage, 'peerAddress' | 'fenced'>>;
@@ -41,12 +41,12 @@ interface Connection {
   calls: number;
 }
 
-export class Connections {
-  readonly #deps: ConnectionsDeps;
+export class BrokerConnections {
+  readonly #deps: BrokerConnectionsDeps;
   readonly #all = new Set<Connection>();
   #isStopped = false;
 
-  constructor(deps: ConnectionsDeps) {
+  constructor(deps: BrokerConnectionsDeps) {
     this.#deps = deps;
   }
 
@@ -61,7 +61,7 @@ export class Connections {
     isShared = true,
   ): MessageStream<Request> {
     const connection = this.#connection(broker, isShared);
-    if (connection instanceof NoAnswer) {
+    if (connection instanceof NoAnswerError) {
       return openLocalStream(this.#deps.timers, events, () => {
         throw connection;
       });
@@ -87,7 +87,7 @@ export class Connections {
     deadlineMs: number,
   ): Promise<Response> {
     const connection = this.#connection(broker, true);
-    if (connection instanceof NoAnswer) throw connection;
+    if (connection instanceof NoAnswerError) throw connection;
     let isLost = false;
     connection.calls += 1;
     try {
@@ -96,7 +96,7 @@ export class Connections {
       if (!(error instanceof RpcError)) throw error;
       if (error.code !== undefined) throw new ApiError(error.code, error.message);
       isLost = true;
-      throw new NoAnswer(broker, error.message);
+      throw new NoAnswerError(broker, error.message);
     } finally {
       connection.calls -= 1;
       if (isLost) this.#closeIfUnused(connection);
@@ -117,10 +117,11 @@ export class Connections {
     for (const connection of this.#all) this.#close(connection, 'this broker is stopping');
   }
 
-  #connection(broker: BrokerId, isShared: boolean): Connection | NoAnswer {
-    if (this.#isStopped) return new NoAnswer(broker, 'this broker is stopping');
+  #connection(broker: BrokerId, isShared: boolean): Connection | NoAnswerError {
+    if (this.#isStopped) return new NoAnswerError(broker, 'this broker is stopping');
     const address = this.#deps.image().brokers.get(broker)?.peerAddress;
-    if (address === undefined) return new NoAnswer(broker, 'its address is not known here yet');
+    if (address === undefined)
+      return new NoAnswerError(broker, 'its address is not known here yet');
     for (const open of isShared ? this.#all : []) {
       const hasRoom = open.isShared && open.streams.size + open.calls < USERS_MAX;
       if (open.broker === broker && hasRoom) return open;

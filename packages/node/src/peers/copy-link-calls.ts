@@ -4,16 +4,16 @@ import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import type { CopyLinks } from '@relevo/coordination/shares/share-calls';
 import { CopyLinksService } from '@relevo/rpc/gen/cluster/copy-links';
-import type { Connections } from './connections.ts';
+import type { BrokerConnections } from './connections.ts';
 
 const DEADLINE_MS = 5_000;
 
-export const sendLinks = (
-  connections: Connections,
+export const sendJobCopyLinks = (
+  connections: BrokerConnections,
   coordinator: BrokerId,
   links: CopyLinks,
 ): Promise<unknown> =>
   connections.call(coordinator, CopyLinksService.storeLinks, links, DEADLINE_MS);
 
-export const linksRoute = (store: (links: CopyLinks) => Promise<unknown>): Route =>
+export const jobCopyLinksRoute = (store: (links: CopyLinks) => Promise<unknown>): Route =>
   route(CopyLinksService.storeLinks, (links) => store(links).then(() => ({})));

@@ -7,14 +7,14 @@ import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { AbortedTransaction } from '@relevo/record/batch-filter';
 
-export interface Leaders {
+export interface PartitionLeaderCalls {
   /** Appends a batch at a partition's leader. The caller must not reuse the batch, whose bytes may be modified. */
   readonly append: (leader: BrokerId, request: LeaderAppend) => Promise<AppendAnswer>;
   /**
    * Fetches from several partitions of one leader. The answers come in any order, and the caller
    * owns their bytes.
    */
-  readonly fetch: (leader: BrokerId, request: LeaderFetch) => Promise<readonly Fetched[]>;
+  readonly fetch: (leader: BrokerId, request: LeaderFetch) => Promise<readonly LeaderFetchResult[]>;
   /** Looks up offsets at a leader. Returns one answer per lookup, in order. */
   readonly offsets: (leader: BrokerId, request: LeaderLookUps) => Promise<readonly OffsetAnswer[]>;
 }
@@ -36,7 +36,7 @@ export interface LeaderAppend extends Address {
   readonly batch: Uint8Array;
   /** The producer's transactional id, if the batch belongs to a transaction. */
   readonly transactionalId?: string;
-  readonly fence?: Fence | undefined;
+  readonly fence?: WriterFence | undefined;
   /**
    * The validation error, if the batch's records are invalid. The leader then refuses the batch,
    * unless it is a producer's retry of a batch that is already in the log.
@@ -49,7 +49,7 @@ export interface LeaderAppend extends Address {
  * epoch, so that the partition leader can refuse records from a connection that a newer one has
  * replaced.
  */
-export interface Fence {
+export interface WriterFence {
   readonly writers: readonly (readonly [id: string, epoch: number])[];
   /**
    * The fencing token that the partition leader last returned, or empty if there is none yet. The
@@ -59,7 +59,7 @@ export interface Fence {
   readonly guard?: string;
 }
 
-export interface Appended {
+export interface LeaderAppendResult {
   readonly kind: 'appended';
   readonly baseOffset: number;
   readonly leaderEpoch: number;
@@ -69,7 +69,7 @@ export interface Appended {
 }
 
 export type AppendAnswer =
-  | Appended
+  | LeaderAppendResult
   | (Refused & {
       readonly written: 'no' | 'unknown';
       /**
@@ -98,7 +98,7 @@ export interface FetchedBatches extends Address {
   readonly aborted: readonly AbortedTransaction[];
 }
 
-export type Fetched =
+export type LeaderFetchResult =
   | FetchedBatches
   | (Address & { readonly kind: 'diverging'; readonly endOffset: number })
   | (Address & Refused);

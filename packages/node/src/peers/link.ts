@@ -6,7 +6,7 @@
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, StreamEvents, TimerHandle, Timers } from '@relevo/base/ports';
-import { NoAnswer } from './connections.ts';
+import { NoAnswerError } from './connections.ts';
 
 /** Limit for the unanswered requests to each other broker. */
 const WAITING_MAX = 100_000;
@@ -18,7 +18,7 @@ const QUEUED_BYTES_MAX = 64 * 1024 * 1024;
  */
 const SILENCE_MS = 1_000;
 
-export interface LinkOptions<Request, Response> {
+export interface MultiplexedLinkOptions<Request, Response> {
   readonly idOf: (response: Response) => number;
   /**
    * Builds the message that tells the other broker that nobody waits for request `id` any more. By
@@ -35,36 +35,36 @@ export interface LinkOptions<Request, Response> {
   readonly onEnd?: (broker: BrokerId, reason: string, unanswered: number) => void;
 }
 
-export type Sender<Request> = Pick<MessageStream<Request>, 'queuedBytes' | 'cancel'> & {
+export type LinkSender<Request> = Pick<MessageStream<Request>, 'queuedBytes' | 'cancel'> & {
   readonly send: (request: Request) => void;
 };
 type Opener<Request, Response> = (
   broker: BrokerId,
   events: StreamEvents<Response>,
-) => Sender<Request>;
+) => LinkSender<Request>;
 
 interface Waiting<Response> {
-  readonly done: (response: Response | NoAnswer) => void;
+  readonly done: (response: Response | NoAnswerError) => void;
   readonly timer: TimerHandle | undefined;
 }
 
 interface Line<Request, Response> {
-  readonly stream: Sender<Request>;
+  readonly stream: LinkSender<Request>;
   readonly waiting: Map<number, Waiting<Response>>;
   received: number;
 }
 
-export class Link<Request, Response> {
+export class MultiplexedLink<Request, Response> {
   readonly #timers: Timers;
   readonly #open: Opener<Request, Response>;
-  readonly #options: LinkOptions<Request, Response>;
-  readonly #lines = new Map<BrokerId, Line<Request, Response>>();
+  readonly #options: MultiplexedLinkOptions<Request, Response>;
+  readonly #streams = new Map<BrokerId, Line<Request, Response>>();
   #lastId = 0;
 
   constructor(
     timers: Timers,
     open: Opener<Request, Response>,
-    options: LinkOptions<Request, Response>,
+    options: MultiplexedLinkOptions<Request, Response>,
   ) {
     this.#timers = timers;
     this.#open = open;
@@ -74,8 +74,8 @@ export class Link<Request, Response> {
   /** Sends a request to a broker, and resolves with its response. Rejects with NoAnswer. */
   call(broker: BrokerId, request: (id: number) => Request, deadlineMs: number): Promise<Response> {
     return new Promise((resolve, reject) => {
-      const done = (response: Response | NoAnswer): void =>
-        response instanceof NoAnswer ? reject(response) : resolve(response);
+      const done = (response: Response | NoAnswerError): void =>
+        response instanceof NoAnswerError ? reject(response) : resolve(response);
       this.send(broker, request, done, deadlineMs);
     });
   }
@@ -87,17 +87,17 @@ export class Link<Request, Response> {
   send(
     broker: BrokerId,
     request: (id: number) => Request,
-    done: (response: Response | NoAnswer) => void,
+    done: (response: Response | NoAnswerError) => void,
     deadlineMs?: number,
   ): () => void {
-    const line = this.#lines.get(broker) ?? this.#newLine(broker);
+    const line = this.#streams.get(broker) ?? this.#openStream(broker);
     const { stream, waiting, received } = line;
     const { cancellation, hasBackPressure = false } = this.#options;
     if (
       waiting.size >= WAITING_MAX ||
       (!hasBackPressure && stream.queuedBytes() > QUEUED_BYTES_MAX)
     ) {
-      const error = new NoAnswer(broker, `${waiting.size} calls wait for it`);
+      const error = new NoAnswerError(broker, `${waiting.size} calls wait for it`);
       const timer = this.#timers.after(0, () => done(error));
       return () => timer.cancel();
     }
@@ -118,17 +118,17 @@ export class Link<Request, Response> {
             cancel();
             const isDead = line.received === received && deadlineMs >= SILENCE_MS;
             if (isDead) this.#drop(broker, line, reason);
-            done(new NoAnswer(broker, reason));
+            done(new NoAnswerError(broker, reason));
           });
     waiting.set(id, { done, timer });
     return cancel;
   }
 
   close(reason: string): void {
-    for (const [broker, line] of [...this.#lines]) this.#drop(broker, line, reason);
+    for (const [broker, line] of [...this.#streams]) this.#drop(broker, line, reason);
   }
 
-  #newLine(broker: BrokerId): Line<Request, Response> {
+  #openStream(broker: BrokerId): Line<Request, Response> {
     const waiting = new Map<number, Waiting<Response>>();
     const stream = this.#open(broker, {
       onMessage: (response) => {
@@ -143,13 +143,13 @@ export class Link<Request, Response> {
       onEnd: (error) => this.#drop(broker, line, error?.message ?? 'it has ended the stream'),
     });
     const line: Line<Request, Response> = { stream, waiting, received: 0 };
-    this.#lines.set(broker, line);
+    this.#streams.set(broker, line);
     return line;
   }
 
   #drop(broker: BrokerId, line: Line<Request, Response>, reason: string): void {
-    if (this.#lines.get(broker) !== line) return;
-    this.#lines.delete(broker);
+    if (this.#streams.get(broker) !== line) return;
+    this.#streams.delete(broker);
     line.stream.cancel(new RpcError('CANCELLED', reason));
     this.#options.onEnd?.(broker, reason, line.waiting.size);
     // Iterate over the live map and not a copy: a `done` callback may cancel other requests, which
@@ -157,7 +157,7 @@ export class Link<Request, Response> {
     for (const [id, { done, timer }] of line.waiting) {
       line.waiting.delete(id);
       timer?.cancel();
-      done(new NoAnswer(broker, reason));
+      done(new NoAnswerError(broker, reason));
     }
   }
 }

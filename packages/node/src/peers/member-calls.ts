@@ -10,15 +10,15 @@ import {
 import type { MemberRequest, MemberResponse } from '@relevo/rpc/gen/client/groups';
 import type { BrokerStream } from './broker-calls.ts';
 import type { MemberAnswer, MemberCall } from './calls/groups.ts';
-import type { Connections } from './connections.ts';
+import type { BrokerConnections } from './connections.ts';
 import { mapEvents, mapStream } from './mapped-stream.ts';
 
 /**
  * Opens a group member's stream to its coordinator while `metadata.version` is below 7. The stream
  * uses the coordinator's public gRPC service, and does not carry the caller's identity.
  */
-export const oldMemberStream =
-  (connections: Connections): BrokerStream<unknown, MemberCall, MemberAnswer> =>
+export const legacyMemberStream =
+  (connections: BrokerConnections): BrokerStream<unknown, MemberCall, MemberAnswer> =>
   (broker, _, events) =>
     mapStream(
       connections.open(broker, GroupsService.member, mapEvents(events, answerOf)),

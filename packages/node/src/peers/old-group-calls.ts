@@ -5,37 +5,39 @@ import type { Route } from '@relevo/base/ports';
 import type { GroupSummary } from '@relevo/coordination/groups/group-calls';
 import { CoordinatorsService as methods } from '@relevo/rpc/gen/cluster/coordinators';
 import { CALL_GROUP, LIST_GROUPS } from './calls/groups.ts';
-import type { PassedOnRequest, PassedOnResponse } from './calls/groups.ts';
-import { checkedRequest, checkedResponse, parseJson } from './calls/schema.ts';
-import type { Connections } from './connections.ts';
+import type { ForwardedGroupRequest, ForwardedGroupResponse } from './calls/groups.ts';
+import { validateCallRequest, validateCallResponse, parseJson } from './calls/schema.ts';
+import type { BrokerConnections } from './connections.ts';
 
 const BYTES = '$bytes';
 
-export const oldGroupCall =
-  (connections: Connections) =>
+export const legacyGroupCall =
+  (connections: BrokerConnections) =>
   async (
     broker: BrokerId,
-    asked: PassedOnRequest,
+    asked: ForwardedGroupRequest,
     deadlineMs: number,
-  ): Promise<PassedOnResponse> => {
+  ): Promise<ForwardedGroupResponse> => {
     const call = { kind: asked.kind, request: toJson(asked.request) };
     const { response } = await connections.call(broker, methods.callGroup, call, deadlineMs);
-    return checkedResponse(CALL_GROUP, asked, fromJson(response));
+    return validateCallResponse(CALL_GROUP, asked, fromJson(response));
   };
 
-export const oldGroupList =
-  (connections: Connections) =>
+export const legacyGroupList =
+  (connections: BrokerConnections) =>
   async (broker: BrokerId, _: unknown, deadlineMs: number): Promise<readonly GroupSummary[]> => {
     const { response } = await connections.call(broker, methods.listGroups, {}, deadlineMs);
-    return checkedResponse(LIST_GROUPS, undefined, fromJson(response));
+    return validateCallResponse(LIST_GROUPS, undefined, fromJson(response));
   };
 
-export const oldGroupRoutes = (
-  call: (call: PassedOnRequest) => Promise<unknown>,
+export const legacyGroupRoutes = (
+  call: (call: ForwardedGroupRequest) => Promise<unknown>,
   list: () => Promise<unknown>,
 ): Route[] => [
   route(methods.callGroup, async ({ kind, request }) => ({
-    response: toJson(await call(checkedRequest(CALL_GROUP, { kind, request: fromJson(request) }))),
+    response: toJson(
+      await call(validateCallRequest(CALL_GROUP, { kind, request: fromJson(request) })),
+    ),
   })),
   route(methods.listGroups, async () => ({ response: toJson(await list()) })),
 ];

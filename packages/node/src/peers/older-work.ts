@@ -9,7 +9,7 @@ import type {
 import { QueuesService } from '@relevo/rpc/gen/client/queues';
 import type { BrokerCalls, BrokerStream } from './broker-calls.ts';
 
-export const olderWork =
+export const legacyWorkerRelay =
   (calls: BrokerCalls): BrokerStream<unknown, ReceivedWorkRequest, ReceivedWorkResponse> =>
   (broker, _, events) =>
     calls.open(broker, QueuesService.workAtLeader, events);

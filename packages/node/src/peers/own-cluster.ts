@@ -7,14 +7,17 @@ import { RpcError } from '@relevo/base/ports';
 import type { ExpectedCluster, Route, Transport } from '@relevo/base/ports';
 
 /** Wraps a transport so that each call carries the expected cluster id, and nodes of other clusters refuse it. */
-export const expectingCluster = (transport: Transport, expected: ExpectedCluster): Transport => ({
+export const withExpectedClusterId = (
+  transport: Transport,
+  expected: ExpectedCluster,
+): Transport => ({
   dial: (address) => transport.dial(address, expected),
   listen: (address, routes, name) => transport.listen(address, routes, name),
   probe: (address, timeoutMs) => transport.probe(address, timeoutMs),
 });
 
 /** Wraps a transport so that each call carries the intended node's id, in case stale DNS leads to another node. */
-export const expectingNodes = (
+export const withExpectedNodeId = (
   transport: Transport,
   clusterId: string,
   idAt: (address: string) => number | undefined,
@@ -32,7 +35,7 @@ export const expectingNodes = (
  * Wraps a route to refuse calls meant for another cluster, with a retriable error. The check runs
  * before authentication, which would fail with an error that clients do not retry.
  */
-export function onlyForCluster(route: Route, clusterId: string, nodeId: number): Route {
+export function requireClusterId(route: Route, clusterId: string, nodeId: number): Route {
   const own = encodeURIComponent(clusterId);
   return {
     ...route,

@@ -5,23 +5,23 @@ import type { Route } from '@relevo/base/ports';
 import type { PermitAnswer, PermitPoll } from '@relevo/coordination/shares/permit-bucket';
 import { PermitsService } from '@relevo/rpc/gen/cluster/permits';
 import type { IsPrioritizedRequest, IsPrioritizedResponse } from '@relevo/rpc/gen/cluster/permits';
-import type { Connections } from './connections.ts';
+import type { BrokerConnections } from './connections.ts';
 
 /** The permits in an answer that misses this deadline are lost. A call to a dead broker ends sooner, when it is fenced. */
 const DEADLINE_MS = 10_000;
 
-export const pollPermits = (
-  connections: Connections,
+export const pollRatePermits = (
+  connections: BrokerConnections,
   coordinator: BrokerId,
   poll: PermitPoll,
 ): Promise<PermitAnswer> =>
   connections.call(coordinator, PermitsService.takePermits, poll, DEADLINE_MS);
 
-export const permitsRoute = (serve: (poll: PermitPoll) => Promise<PermitAnswer>): Route =>
+export const ratePermitsRoute = (serve: (poll: PermitPoll) => Promise<PermitAnswer>): Route =>
   route(PermitsService.takePermits, serve);
 
 export const askIsPrioritized = (
-  connections: Connections,
+  connections: BrokerConnections,
   broker: BrokerId,
   worker: IsPrioritizedRequest,
 ): Promise<IsPrioritizedResponse> =>

@@ -4,7 +4,7 @@
  * stores a unique id for each start of the broker, and clients send the last id that they saw. If
  * the directory lacks that id, it is an older copy.
  */
-import { isOlderCopy, incarnationAmong } from '@relevo/base/incarnation';
+import { isRestoredFromOldCopy, incarnationAmong } from '@relevo/base/incarnation';
 import { RpcError } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -22,12 +22,12 @@ const TELLING_PATHS = new Set([
   MetadataService.getMetadata.path,
 ]);
 
-export interface SeenStartsDeps {
+export interface RollbackCheckDeps {
   readonly directory: LogDirectory;
   readonly image: () => ClusterImage;
 }
 
-export function onlyWithSeenStarts(route: Route, { directory, image }: SeenStartsDeps): Route {
+export function refuseIfRolledBack(route: Route, { directory, image }: RollbackCheckDeps): Route {
   // Exempt logins from the check for a rolled-back data directory. Clients learn of a rollback from
   // a metadata request, and must log in before they can send one.
   if (route.method.path === LoginService.authenticate.path) return route;
@@ -36,7 +36,7 @@ export function onlyWithSeenStarts(route: Route, { directory, image }: SeenStart
     ...route,
     admit: (context) => {
       const seen = incarnationAmong(context.seenStarts ?? '', directoryId);
-      if (!isOlderCopy(incarnations, seen)) return route.admit?.(context) ?? context;
+      if (!isRestoredFromOldCopy(incarnations, seen)) return route.admit?.(context) ?? context;
       // This broker's disk was rolled back to before a state that the client has seen. The client
       // must give up only if the whole cluster was rolled back. A successful registration of this
       // broker shows that, because a controller with current data would have refused the broker.

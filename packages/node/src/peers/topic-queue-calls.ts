@@ -4,12 +4,12 @@ import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import { TopicQueuesService } from '@relevo/rpc/gen/cluster/topic-queues';
 import type { ListTopicQueuesRequest as Request } from '@relevo/rpc/gen/cluster/topic-queues';
-import type { Connections } from './connections.ts';
+import type { BrokerConnections } from './connections.ts';
 
 const DEADLINE_MS = 3_000;
 
 export const listTopicQueues = async (
-  connections: Connections,
+  connections: BrokerConnections,
   coordinator: BrokerId,
   request: Request,
 ): Promise<readonly string[]> =>

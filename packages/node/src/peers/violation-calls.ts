@@ -4,18 +4,18 @@ import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import type { Violation } from '@relevo/rpc/gen/client/schemas';
 import { ViolationsService as methods } from '@relevo/rpc/gen/cluster/violations';
-import type { Connections } from './connections.ts';
+import type { BrokerConnections } from './connections.ts';
 
 export type { Violation };
 
 const DEADLINE_MS = 2_000;
 
-export const askViolations = async (
-  connections: Connections,
+export const fetchSchemaViolations = async (
+  connections: BrokerConnections,
   broker: BrokerId,
   topicId: string,
 ): Promise<readonly Violation[]> =>
   (await connections.call(broker, methods.getViolations, { topicId }, DEADLINE_MS)).violations;
 
-export const violationsRoute = (serve: (topicId: string) => readonly Violation[]): Route =>
+export const schemaViolationsRoute = (serve: (topicId: string) => readonly Violation[]): Route =>
   route(methods.getViolations, async ({ topicId }) => ({ violations: serve(topicId) }));

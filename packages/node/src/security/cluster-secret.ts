@@ -5,7 +5,7 @@
  * then only the new one.
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
-import { markedEncoding, savedText, unmarkedUtf16 } from '@relevo/base/saved-text';
+import { encodingFromBom, decodeTextFile, detectUtf16WithoutBom } from '@relevo/base/saved-text';
 
 const SECRET_LENGTH_MIN = 32;
 const SECRET_LENGTH_MAX = 1024;
@@ -22,7 +22,7 @@ export class SecretError extends Error {
  * Parses a secret file. It is read as UTF-8 if possible, even if it looks like UTF-16: running
  * nodes have already read it that way, and all nodes must derive the same secret.
  */
-export function secretsIn(
+export function parseSecretFile(
   bytes: Uint8Array,
   file: string,
   warn: (warning: string) => void,
@@ -30,11 +30,11 @@ export function secretsIn(
   const text = utf8Decode(bytes);
   let secrets: readonly Uint8Array[];
   try {
-    secrets = secretsOf(text, file);
+    secrets = splitSecretLines(text, file);
   } catch {
-    return secretsOf(savedText(bytes, { lenient: true }).replaceAll('\r', '\n'), file);
+    return splitSecretLines(decodeTextFile(bytes, { lenient: true }).replaceAll('\r', '\n'), file);
   }
-  if (markedEncoding(bytes)?.startsWith('utf-16') ?? unmarkedUtf16(bytes) !== undefined) {
+  if (encodingFromBom(bytes)?.startsWith('utf-16') ?? detectUtf16WithoutBom(bytes) !== undefined) {
     warn(
       `${file} looks like UTF-16, but is read as UTF-8: it only matches copies with the same bytes`,
     );
@@ -46,7 +46,7 @@ export function secretsIn(
  * Parses a secret file: one secret per line, ignoring empty lines and # comments. It may have at
  * most two secrets, unless `hasHistory` is set, as for the file that keeps the keys of old backups.
  */
-export function secretsOf(
+export function splitSecretLines(
   text: string,
   file: string,
   { hasHistory = false }: { readonly hasHistory?: boolean } = {},
@@ -73,7 +73,11 @@ export function secretsOf(
 }
 
 /** Throws if anybody but the owner may write the file, or anybody outside its group may read it. */
-export function checkSecretMode(mode: number, file: string, what = "the cluster's secret"): void {
+export function checkSecretFileMode(
+  mode: number,
+  file: string,
+  what = "the cluster's secret",
+): void {
   if ((mode & MODE_OF_OTHERS) === 0) return;
   throw new SecretError(
     `${file} contains ${what}, but other users can read or change it ` +

@@ -4,15 +4,15 @@ import type { NodeConfig } from '../config/node-config.ts';
 import type { KnownVoters } from '../metadata/known-voters.ts';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import type { NodeDeps } from '../node-deps.ts';
-import { Members } from './members.ts';
+import { PeerAuth } from './members.ts';
 
 /** Sets up the authentication between nodes. Returns undefined if the cluster has no secret. */
-export function createMembers(
+export function createPeerAuth(
   config: NodeConfig,
   deps: NodeDeps,
   publisher: MetadataPublisher,
   known: KnownVoters,
-): Members | undefined {
+): PeerAuth | undefined {
   if (deps.clusterSecrets.length === 0) return undefined;
   const nodeId = config['node.id'];
   const others = (): ReadonlyMap<BrokerId, string> => {
@@ -25,7 +25,7 @@ export function createMembers(
     }
     return found;
   };
-  return new Members(
+  return new PeerAuth(
     { ...deps, others },
     {
       nodeId,

@@ -21,7 +21,7 @@ const PROOF_BYTES = 32;
 const LABEL = 'relevo member 1';
 
 /** The facts of one handshake that both sides know, and that their proofs (HMACs) cover. */
-export interface Encounter {
+export interface HandshakeTranscript {
   /** The path of the method that was called. */
   readonly path: string;
   readonly clusterId: string;
@@ -31,15 +31,15 @@ export interface Encounter {
   readonly listenerNonce: Uint8Array;
 }
 
-export type Side = 'caller' | 'listener';
+export type HandshakeSide = 'caller' | 'listener';
 
 /**
  * Computes the HMAC with which one side proves that it knows the cluster secret. Only the first of
  * `secrets` is used.
  */
-export function proofOf(
-  side: Side,
-  encounter: Encounter,
+export function handshakeProof(
+  side: HandshakeSide,
+  encounter: HandshakeTranscript,
   secrets: readonly Uint8Array[],
   hmacSha256: HmacSha256,
 ): Uint8Array {
@@ -49,9 +49,9 @@ export function proofOf(
 }
 
 /** Whether `proof` was made with any of the secrets. */
-export function isProved(
-  side: Side,
-  encounter: Encounter,
+export function isValidProof(
+  side: HandshakeSide,
+  encounter: HandshakeTranscript,
   proof: Uint8Array,
   secrets: readonly Uint8Array[],
   hmacSha256: HmacSha256,
@@ -64,7 +64,7 @@ export function isProved(
   return proved;
 }
 
-function statementOf(side: Side, encounter: Encounter): Uint8Array {
+function statementOf(side: HandshakeSide, encounter: HandshakeTranscript): Uint8Array {
   const { path, clusterId, callerId, listenerId, callerNonce, listenerNonce } = encounter;
   const writer = new ByteWriter(512);
   for (const text of [LABEL, side, path, clusterId, String(callerId), String(listenerId)]) {

@@ -7,16 +7,16 @@ import { ApiError } from '@relevo/base/errors';
 import type { CallContext, Logger, Route } from '@relevo/base/ports';
 import { clientListeners, insecureListeners } from '../config/listener-security.ts';
 import type { NodeConfig } from '../config/node-config.ts';
-import { namesIn } from '../config/security-config.ts';
+import { parseNameList } from '../config/security-config.ts';
 
 /** Returns the routes for one listener. Internal routes refuse callers on a listener that is only for clients. */
-export function routesOn(
+export function routesForListener(
   listener: string,
   config: NodeConfig,
   routes: readonly Route[],
 ): readonly Route[] {
   const clusterListeners = config['cluster.listener.names'];
-  const subjects = namesIn(config['cluster.node.subjects']);
+  const subjects = parseNameList(config['cluster.node.subjects']);
   const problemOf = ({ origin: { tls } }: CallContext): string | undefined => {
     if (!clusterListeners.includes(listener)) {
       return `the listener "${listener}" serves clients only. Nodes must use "${clusterListeners.join('" or "')}" (cluster.listener.names)`;
@@ -41,7 +41,11 @@ export function routesOn(
 const LOOPBACK = /^(127\.\d+\.\d+\.\d+|localhost|\[::1\]):\d+$/;
 
 /** Logs how the internal services (replication, controllers) are protected, and warns if they are open to all. */
-export function logAudience(config: NodeConfig, hasSecret: boolean, logger: Logger): void {
+export function logInternalServiceExposure(
+  config: NodeConfig,
+  hasSecret: boolean,
+  logger: Logger,
+): void {
   for (const { listener, address } of config['listener.grpc']) {
     if (!config['cluster.listener.names'].includes(listener)) continue;
     const where = { listener, address };
@@ -68,7 +72,7 @@ export function logAudience(config: NodeConfig, hasSecret: boolean, logger: Logg
 }
 
 /** Warns of listeners that serve clients without a login. */
-export function logOpenListeners(config: NodeConfig, logger: Logger): void {
+export function warnOfUnauthenticatedListeners(config: NodeConfig, logger: Logger): void {
   for (const listener of insecureListeners(config)) {
     logger.warn(`${listener} is NOT secure: it is plaintext, without TLS or authentication`, {
       do: 'configure certificates and logins (docs/operating/security.md), or give the listener another name',

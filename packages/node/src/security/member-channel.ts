@@ -28,11 +28,11 @@ import {
   MemberProofCodec,
 } from '@relevo/rpc/gen/cluster/membership';
 import type { MemberChallenge } from '@relevo/rpc/gen/cluster/membership';
-import { NONCE_BYTES, isProved, proofOf } from './handshake.ts';
-import type { Encounter } from './handshake.ts';
-import { memberPath, rawMethod } from './member-routes.ts';
-import type { MemberRoutesOptions } from './member-routes.ts';
-import type { SecretTroubles } from './secret-troubles.ts';
+import { NONCE_BYTES, isValidProof, handshakeProof } from './handshake.ts';
+import type { HandshakeTranscript } from './handshake.ts';
+import { authenticatedPath, rawMethod } from './member-routes.ts';
+import type { PeerAuthRoutesOptions } from './member-routes.ts';
+import type { SecretMismatches } from './secret-troubles.ts';
 
 /**
  * A stream buffers outgoing messages until the called node has authenticated. Above this many
@@ -46,23 +46,23 @@ const OPTIONAL_CALLS = new Set(
   ),
 );
 
-export interface MemberChannelDeps {
+export interface PeerAuthChannelDeps {
   readonly timers: Timers;
   readonly random: Random;
   readonly hmacSha256: HmacSha256;
   readonly refusals: Pick<Logger, 'warn'>;
   /** Records which nodes have a different cluster secret. If undefined, that is not recorded. */
-  readonly troubles?: SecretTroubles;
+  readonly troubles?: SecretMismatches;
 }
 
-export type MemberChannelOptions = MemberRoutesOptions;
+export type PeerAuthChannelOptions = PeerAuthRoutesOptions;
 
-export class MemberChannel implements Channel {
+export class PeerAuthChannel implements Channel {
   readonly #inner: Channel;
-  readonly #deps: MemberChannelDeps;
-  readonly #options: MemberChannelOptions;
+  readonly #deps: PeerAuthChannelDeps;
+  readonly #options: PeerAuthChannelOptions;
 
-  constructor(inner: Channel, deps: MemberChannelDeps, options: MemberChannelOptions) {
+  constructor(inner: Channel, deps: PeerAuthChannelDeps, options: PeerAuthChannelOptions) {
     this.#inner = inner;
     this.#deps = deps;
     this.#options = options;
@@ -127,17 +127,17 @@ export class MemberChannel implements Channel {
     method: Method<Request, Response>,
     events: StreamEvents<Response>,
     deadlineMs = 0,
-  ): MemberStream<Request, Response> {
-    return new MemberStream(this.#inner, method, events, this.#deps, this.#options, deadlineMs);
+  ): PeerAuthStream<Request, Response> {
+    return new PeerAuthStream(this.#inner, method, events, this.#deps, this.#options, deadlineMs);
   }
 }
 
-class MemberStream<Out, In> implements MessageStream<Out> {
+class PeerAuthStream<Out, In> implements MessageStream<Out> {
   readonly #channel: Channel;
   readonly #method: Method<Out, In>;
   readonly #events: StreamEvents<In>;
-  readonly #deps: MemberChannelDeps;
-  readonly #options: MemberChannelOptions;
+  readonly #deps: PeerAuthChannelDeps;
+  readonly #options: PeerAuthChannelOptions;
   /** The timeout in ms, if this is a unary call. */
   readonly #leftMs: number;
   readonly #path: string;
@@ -148,7 +148,7 @@ class MemberStream<Out, In> implements MessageStream<Out> {
    * Whether a response has arrived. A response shows that the called node has accepted this node's
    * proof of knowing the cluster secret.
    */
-  #isHeard = false;
+  #hasResponse = false;
   #waiting: Uint8Array[] = [];
   #waitingBytes = 0;
   #wantsDrain = false;
@@ -159,8 +159,8 @@ class MemberStream<Out, In> implements MessageStream<Out> {
     channel: Channel,
     method: Method<Out, In>,
     events: StreamEvents<In>,
-    deps: MemberChannelDeps,
-    options: MemberChannelOptions,
+    deps: PeerAuthChannelDeps,
+    options: PeerAuthChannelOptions,
     deadlineMs: number,
   ) {
     this.#leftMs = deadlineMs;
@@ -169,7 +169,7 @@ class MemberStream<Out, In> implements MessageStream<Out> {
     this.#events = events;
     this.#deps = deps;
     this.#options = options;
-    this.#path = memberPath(method.path);
+    this.#path = authenticatedPath(method.path);
     this.#nonce = deps.random.bytes(NONCE_BYTES);
     this.#inner = channel.open(rawMethod(this.#path, 'bidi'), this.#received(true));
     const { clusterId, nodeId } = options;
@@ -232,8 +232,8 @@ class MemberStream<Out, In> implements MessageStream<Out> {
           this.#ended(error);
           return;
         }
-        if (proving && error?.code === 'CLUSTER_AUTHORIZATION_FAILED' && !this.#isHeard) {
-          this.#deps.troubles?.differs(this.#channel.address);
+        if (proving && error?.code === 'CLUSTER_AUTHORIZATION_FAILED' && !this.#hasResponse) {
+          this.#deps.troubles?.recordMismatch(this.#channel.address);
         }
         this.#events.onEnd(error);
       },
@@ -241,8 +241,8 @@ class MemberStream<Out, In> implements MessageStream<Out> {
   }
 
   #deliver(bytes: Uint8Array): void {
-    if (!this.#isHeard) this.#deps.troubles?.fits(this.#channel.address);
-    this.#isHeard = true;
+    if (!this.#hasResponse) this.#deps.troubles?.recordMatch(this.#channel.address);
+    this.#hasResponse = true;
     let message: In;
     try {
       message = this.#method.response.decode(bytes);
@@ -259,7 +259,7 @@ class MemberStream<Out, In> implements MessageStream<Out> {
     const challenge = challengeIn(bytes);
     const { clusterId, nodeId, secrets } = this.#options;
     const { hmacSha256 } = this.#deps;
-    const encounter: Encounter | undefined = challenge && {
+    const encounter: HandshakeTranscript | undefined = challenge && {
       path: this.#path,
       clusterId,
       callerId: nodeId,
@@ -270,13 +270,13 @@ class MemberStream<Out, In> implements MessageStream<Out> {
     if (
       challenge === undefined ||
       encounter === undefined ||
-      !isProved('listener', encounter, challenge.proof, secrets, hmacSha256)
+      !isValidProof('listener', encounter, challenge.proof, secrets, hmacSha256)
     ) {
-      if (challenge !== undefined) this.#deps.troubles?.differs(this.#channel.address);
+      if (challenge !== undefined) this.#deps.troubles?.recordMismatch(this.#channel.address);
       this.cancel(this.#unproved('its proof is wrong'));
       return;
     }
-    const proof = proofOf('caller', encounter, secrets, hmacSha256);
+    const proof = handshakeProof('caller', encounter, secrets, hmacSha256);
     this.#inner.send(MemberProofCodec.encode({ proof }));
     this.#flush();
   }
@@ -298,7 +298,7 @@ class MemberStream<Out, In> implements MessageStream<Out> {
   #ended(error: RpcError | undefined): void {
     if (error?.status === 'UNIMPLEMENTED' && error.code === undefined) {
       if (!this.#options.required()) {
-        this.#goOnUnproved();
+        this.#retryUnauthenticated();
         return;
       }
       this.#events.onEnd(OPTIONAL_CALLS.has(this.#method.path) ? error : this.#unserved());
@@ -312,7 +312,7 @@ class MemberStream<Out, In> implements MessageStream<Out> {
    * Repeats the call without authentication. That is needed while the called node still runs
    * without the cluster secret, or on a version that lacks the authentication handshake.
    */
-  #goOnUnproved(): void {
+  #retryUnauthenticated(): void {
     const { kind, path } = this.#method;
     const { address } = this.#channel;
     this.#deps.refusals.warn('a node of the cluster does not authenticate yet', { address });

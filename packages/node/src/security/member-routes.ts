@@ -29,8 +29,8 @@ import {
   MemberProofCodec,
 } from '@relevo/rpc/gen/cluster/membership';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
-import { NONCE_BYTES, isProved, proofOf } from './handshake.ts';
-import type { Encounter } from './handshake.ts';
+import { NONCE_BYTES, isValidProof, handshakeProof } from './handshake.ts';
+import type { HandshakeTranscript } from './handshake.ts';
 
 /** Timeout of the handshake: a caller that has not authenticated by then is disconnected. */
 const HANDSHAKE_MS = 5000;
@@ -46,7 +46,8 @@ const PENDING_MAX = 2000;
 const RAW: Codec<Uint8Array> = { encode: (bytes) => bytes, decode: (bytes) => bytes };
 
 /** Returns the path at which a cluster method is called with the authentication handshake. */
-export const memberPath = (path: string): string => path.replace(/^\/relevo\./, '/relevo.member.');
+export const authenticatedPath = (path: string): string =>
+  path.replace(/^\/relevo\./, '/relevo.member.');
 
 /** Describes an RPC method whose requests and responses are passed as raw bytes. */
 export const rawMethod = <Kind extends MethodKind>(
@@ -76,7 +77,7 @@ const responseOf =
   (allocate) =>
     codec.encode(message, allocate);
 
-export interface MemberRoutesDeps {
+export interface PeerAuthRoutesDeps {
   readonly timers: Timers;
   readonly random: Random;
   readonly logger: Logger;
@@ -84,7 +85,7 @@ export interface MemberRoutesDeps {
   readonly refusals: Pick<Logger, 'warn'>;
 }
 
-export interface MemberRoutesOptions {
+export interface PeerAuthRoutesOptions {
   readonly nodeId: BrokerId;
   readonly clusterId: string;
   readonly secrets: readonly Uint8Array[];
@@ -94,13 +95,13 @@ export interface MemberRoutesOptions {
 
 type State = 'hello' | 'proof' | 'request' | 'open' | 'over';
 
-export class MemberRoutes {
-  readonly #deps: MemberRoutesDeps;
-  readonly #options: MemberRoutesOptions;
+export class PeerAuthRoutes {
+  readonly #deps: PeerAuthRoutesDeps;
+  readonly #options: PeerAuthRoutesOptions;
   /** A cancel function for each handshake in progress, oldest first. */
   readonly #pending = new Set<() => void>();
 
-  constructor(deps: MemberRoutesDeps, options: MemberRoutesOptions) {
+  constructor(deps: PeerAuthRoutesDeps, options: PeerAuthRoutesOptions) {
     this.#deps = deps;
     this.#options = options;
   }
@@ -108,12 +109,14 @@ export class MemberRoutes {
   /** Adds the authentication handshake to the routes that other nodes call. Client routes are returned unchanged. */
   guard(routes: readonly Route[]): readonly Route[] {
     return routes.flatMap((each) =>
-      each.method.audience === 'client' ? [each] : [this.#proven(each), this.#unproven(each)],
+      each.method.audience === 'client'
+        ? [each]
+        : [this.#authenticatedRoute(each), this.#unauthenticatedRoute(each)],
     );
   }
 
-  #proven(served: Route): Route {
-    const path = memberPath(served.method.path);
+  #authenticatedRoute(served: Route): Route {
+    const path = authenticatedPath(served.method.path);
     return makeRoute({ ...rawMethod(path, 'bidi'), response: RESPONSE }, (stream, caller) =>
       this.#accept(served, path, stream, caller),
     );
@@ -123,7 +126,7 @@ export class MemberRoutes {
    * Serves a cluster method at its plain path, for callers that do not support the handshake or
    * have no secret. They are refused if authentication is required.
    */
-  #unproven(served: Route): Route {
+  #unauthenticatedRoute(served: Route): Route {
     const { method } = served;
     const check = (caller: CallContext): void => {
       if (!this.#options.required()) return;
@@ -174,7 +177,7 @@ export class MemberRoutes {
       oldest?.();
     }
     let state: State = 'hello';
-    let encounter: Encounter | undefined;
+    let encounter: HandshakeTranscript | undefined;
     let events: StreamEvents<unknown> | undefined;
     const cancel = (why: string): void => {
       settle('over');
@@ -258,7 +261,7 @@ export class MemberRoutes {
     stream: MessageStream<Response>,
     refuse: (why: string) => never,
     settle: (next: State) => void,
-  ): Encounter {
+  ): HandshakeTranscript {
     const { clusterId, nodeId, secrets } = this.#options;
     const hello = decoded(MemberHelloCodec, bytes);
     if (hello.clusterId !== clusterId) {
@@ -274,7 +277,7 @@ export class MemberRoutes {
     if (hello.nodeId < 0 || hello.nonce.length !== NONCE_BYTES) {
       return refuse(`invalid node id ${hello.nodeId}, or nonce of ${hello.nonce.length} bytes`);
     }
-    const encounter: Encounter = {
+    const encounter: HandshakeTranscript = {
       path,
       clusterId,
       callerId: hello.nodeId,
@@ -286,16 +289,16 @@ export class MemberRoutes {
       responseOf(MemberChallengeCodec, {
         nodeId,
         nonce: encounter.listenerNonce,
-        proof: proofOf('listener', encounter, secrets, this.#deps.hmacSha256),
+        proof: handshakeProof('listener', encounter, secrets, this.#deps.hmacSha256),
       }),
     );
     return encounter;
   }
 
-  #proves(encounter: Encounter, bytes: Uint8Array): boolean {
+  #proves(encounter: HandshakeTranscript, bytes: Uint8Array): boolean {
     const { proof } = decoded(MemberProofCodec, bytes);
     const { secrets } = this.#options;
-    return isProved('caller', encounter, proof, secrets, this.#deps.hmacSha256);
+    return isValidProof('caller', encounter, proof, secrets, this.#deps.hmacSha256);
   }
 
   #request(
@@ -339,7 +342,7 @@ const notProved = (message: string): ApiError =>
     `${message}. All nodes of a cluster need the same secret (cluster.secret.file)`,
   );
 
-const memberOf = (caller: CallContext, { callerId }: Encounter): CallContext => ({
+const memberOf = (caller: CallContext, { callerId }: HandshakeTranscript): CallContext => ({
   ...caller,
   principal: { kind: 'node', nodeId: brokerId(callerId) },
 });

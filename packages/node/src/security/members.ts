@@ -7,7 +7,7 @@
  * Meanwhile each node polls all others; once all of them authenticate, the node refuses
  * unauthenticated callers.
  */
-import { overDistance, type DistanceDeps } from '@relevo/base/distance';
+import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/distance';
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
@@ -22,16 +22,16 @@ import type {
   Transport,
 } from '@relevo/base/ports';
 import { MembersService } from '@relevo/rpc/gen/cluster/membership';
-import { MemberChannel } from './member-channel.ts';
-import { MemberRoutes } from './member-routes.ts';
-import { limitedLogger } from '@relevo/base/limited-logger';
-import { SecretTroubles } from './secret-troubles.ts';
+import { PeerAuthChannel } from './member-channel.ts';
+import { PeerAuthRoutes } from './member-routes.ts';
+import { rateLimitedLogger } from '@relevo/base/limited-logger';
+import { SecretMismatches } from './secret-troubles.ts';
 
 /** With `cluster.auth.required: auto`, how often this node checks whether all others have the cluster secret. */
 const ASK_EVERY_MS = 1000;
 const ASK_TIMEOUT_MS = 500;
 
-export interface MembersDeps extends DistanceDeps {
+export interface PeerAuthDeps extends ConnectLatencyDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -44,7 +44,7 @@ export interface MembersDeps extends DistanceDeps {
   readonly others: () => ReadonlyMap<BrokerId, string>;
 }
 
-export interface MembersOptions {
+export interface PeerAuthOptions {
   readonly nodeId: number;
   readonly clusterId: string;
   /** One or two cluster secrets. This node authenticates itself with the first. */
@@ -53,45 +53,45 @@ export interface MembersOptions {
   readonly required: boolean | 'auto';
 }
 
-export class Members {
+export class PeerAuth {
   /** The node's transport, wrapped to authenticate outgoing calls. `listen` is unchanged. */
   readonly transport: Transport;
-  readonly #deps: MembersDeps;
-  readonly #routes: MemberRoutes;
+  readonly #deps: PeerAuthDeps;
+  readonly #routes: PeerAuthRoutes;
   /**
    * Opens a channel that never falls back to unauthenticated calls, to poll whether a node has the
    * secret.
    */
-  readonly #strict: (address: string) => MemberChannel;
-  readonly #troubles: SecretTroubles;
+  readonly #strict: (address: string) => PeerAuthChannel;
+  readonly #mismatches: SecretMismatches;
   readonly #mode: boolean | 'auto';
   #required: boolean;
   #timer: TimerHandle | undefined;
   #closed = false;
 
-  constructor(deps: MembersDeps, options: MembersOptions) {
+  constructor(deps: PeerAuthDeps, options: PeerAuthOptions) {
     this.#deps = deps;
     this.#required = options.required === true;
     this.#mode = options.required;
     const { transport } = deps;
-    const refusals = limitedLogger(deps);
+    const refusals = rateLimitedLogger(deps);
     const common = {
       ...options,
       nodeId: brokerId(options.nodeId),
       required: (): boolean => this.#required,
     };
-    this.#troubles = new SecretTroubles(deps);
-    const channelDeps = { ...deps, refusals, troubles: this.#troubles };
-    this.#routes = new MemberRoutes(channelDeps, common);
+    this.#mismatches = new SecretMismatches(deps);
+    const channelDeps = { ...deps, refusals, troubles: this.#mismatches };
+    this.#routes = new PeerAuthRoutes(channelDeps, common);
     this.#strict = (address) =>
-      new MemberChannel(
+      new PeerAuthChannel(
         transport.dial(address),
         { ...deps, refusals: { warn: () => undefined } },
         { ...common, required: () => true },
       );
     this.transport = {
       dial: (address, expected) =>
-        new MemberChannel(transport.dial(address, expected), channelDeps, common),
+        new PeerAuthChannel(transport.dial(address, expected), channelDeps, common),
       listen: (address, routes, name) => transport.listen(address, routes, name),
       probe: (address, timeoutMs) => transport.probe(address, timeoutMs),
     };
@@ -104,7 +104,7 @@ export class Members {
 
   /** A message for operators that names the nodes with a different cluster secret; undefined if none is known. */
   get trouble(): string | undefined {
-    return this.#troubles.current;
+    return this.#mismatches.current;
   }
 
   /** Wraps the routes of internal services, so that their callers must prove that they know the cluster secret. */
@@ -162,7 +162,7 @@ export class Members {
       await channel.call(
         MembersService.ping,
         {},
-        { deadlineMs: overDistance(this.#deps, ASK_TIMEOUT_MS) },
+        { deadlineMs: withConnectLatency(this.#deps, ASK_TIMEOUT_MS) },
       );
       return true;
     } catch {

@@ -6,7 +6,7 @@ import type { Clock, Logger } from '@relevo/base/ports';
 
 const INTERVAL_MS = 60_000;
 
-export class SecretTroubles {
+export class SecretMismatches {
   readonly #deps: { readonly clock: Clock; readonly logger: Logger };
   readonly #differing = new Set<string>();
   #nextMs = -Infinity;
@@ -19,7 +19,7 @@ export class SecretTroubles {
    * Records that the node at `address` has a different secret: one side has rejected the other's
    * proof.
    */
-  differs(address: string): void {
+  recordMismatch(address: string): void {
     this.#differing.add(address);
     const { clock, logger } = this.#deps;
     const nowMs = clock.monotonicMs();
@@ -36,7 +36,7 @@ export class SecretTroubles {
   /**
    * Records that the node at `address` has a matching secret, because a call to it has succeeded.
    */
-  fits(address: string): void {
+  recordMatch(address: string): void {
     this.#differing.delete(address);
   }
 

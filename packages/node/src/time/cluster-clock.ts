@@ -1,15 +1,15 @@
 /**
- * A node's `Clock`: the machine's clock plus a correction, which the `Timekeeper` sets.
+ * A node's `Clock`: the machine's clock plus a correction, which the `ClockSynchronizer` sets.
  *
  *   state    │ becomes │ when
  *   ─────────┼─────────┼──────────────────────────────────────────────────────────────────────────
  *   starting │ settled │ `settle` is called
  *   settled  │ jumped  │ a reading finds that the machine's clock has left the monotonic one, or
- *            │         │ `doubt` is called
+ *            │         │ `unsettle` is called
  *   jumped   │ settled │ `settle` is called. Until then, the time goes on as if nothing had jumped
  */
 import type { Clock } from '@relevo/base/ports';
-import { agree } from './vote.ts';
+import { clocksAgree } from './vote.ts';
 
 /** Smaller changes of the correction are errors of measurement, and would only make the time jitter. */
 const CORRECTION_STEP_MIN_MS = 1000;
@@ -58,7 +58,7 @@ export class ClusterClock implements Clock {
   }
 
   /** Makes a settled time unsettled, as a jump does. */
-  doubt(): void {
+  unsettle(): void {
     if (this.#state === 'settled') this.#state = 'jumped';
   }
 
@@ -76,7 +76,7 @@ export class ClusterClock implements Clock {
     const hostMs = this.host.wallMs();
     if (this.#state !== 'settled') return hostMs;
     const hostOriginMs = hostMs - this.host.monotonicMs();
-    if (!agree(hostOriginMs, this.#hostOriginMs)) {
+    if (!clocksAgree(hostOriginMs, this.#hostOriginMs)) {
       this.#state = 'jumped';
       this.#onJump(hostOriginMs - this.#hostOriginMs);
     }

@@ -4,20 +4,26 @@
  */
 import { isFutureDate } from '@relevo/base/future-dates';
 import { brokerId } from '@relevo/base/ids';
-import { stretched } from '@relevo/base/local-health';
+import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import { route } from '@relevo/base/ports';
 import type { Ports, Route, TimerHandle } from '@relevo/base/ports';
 import { DiscoveryService } from '@relevo/rpc/gen/cluster/discovery';
 import type { ReadClockRequest, ReadClockResponse } from '@relevo/rpc/gen/cluster/discovery';
-import type { Component } from '../component.ts';
+import type { NodeComponent } from '../component.ts';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
-import type { OtherNodes } from '../metadata/other-nodes.ts';
+import type { PeerNodeClient } from '../metadata/other-nodes.ts';
 import type { WrongClock } from '../peers/calls/inspection.ts';
 import type { ClusterClock } from './cluster-clock.ts';
-import { CLOCK_TOLERANCE_MS, VOTING_NODES_MIN, agree, holdoverTime, majorityTime } from './vote.ts';
+import {
+  CLOCK_TOLERANCE_MS,
+  VOTING_NODES_MIN,
+  clocksAgree,
+  holdoverTime,
+  majorityTime,
+} from './vote.ts';
 import type { ClockReading } from './vote.ts';
-import { WrongClocks } from './wrong-clocks.ts';
+import { ClockSkewMonitor } from './wrong-clocks.ts';
 
 const ROUND_INTERVAL_MS = 30_000;
 const UNSETTLED_INTERVAL_MS = 1000;
@@ -31,14 +37,14 @@ const LONELY_WAIT_MS = 60_000;
 /** It also tries this many rounds, because one stall of its event loop can outlast that wait. */
 const MAJORITY_ROUNDS_MIN = 3;
 
-export interface TimekeeperDeps
+export interface ClockSynchronizerDeps
   extends LocalHealthDeps, Pick<Ports, 'timers' | 'logger' | 'metrics'> {
   readonly clock: ClusterClock;
   readonly publisher: MetadataPublisher;
-  readonly otherNodes: Pick<OtherNodes, 'addresses' | 'call'>;
+  readonly otherNodes: Pick<PeerNodeClient, 'addresses' | 'call'>;
 }
 
-export interface TimekeeperOptions {
+export interface ClockSynchronizerOptions {
   /** Whether all nodes run in this process. They then have one clock, so there is nobody to ask. */
   readonly sharesClock?: boolean;
 }
@@ -53,12 +59,12 @@ interface Round {
   readonly late: Set<number>;
 }
 
-export class Timekeeper implements Component {
+export class ClockSynchronizer implements NodeComponent {
   readonly name = 'timekeeper';
   readonly #nodeId: number;
-  readonly #deps: TimekeeperDeps;
+  readonly #deps: ClockSynchronizerDeps;
   readonly #sharesClock: boolean;
-  readonly #wrongClocks: WrongClocks;
+  readonly #wrongClocks: ClockSkewMonitor;
   /** The running round, or else the last one. */
   #round: Round | undefined;
   #isAsking = false;
@@ -80,13 +86,17 @@ export class Timekeeper implements Component {
   /** The last known origin of each other machine's clock. */
   readonly #seenOriginsMs = new Map<number, number>();
 
-  constructor(nodeId: number, deps: TimekeeperDeps, { sharesClock = false }: TimekeeperOptions) {
+  constructor(
+    nodeId: number,
+    deps: ClockSynchronizerDeps,
+    { sharesClock = false }: ClockSynchronizerOptions,
+  ) {
     this.#nodeId = nodeId;
     this.#deps = deps;
     this.#sharesClock = sharesClock;
-    this.#wrongClocks = new WrongClocks(nodeId, deps);
+    this.#wrongClocks = new ClockSkewMonitor(nodeId, deps);
     deps.clock.onJump((byMs) => this.#jumped(byMs));
-    if (sharesClock) this.#believeHost();
+    if (sharesClock) this.#trustHostClock();
     else deps.publisher.onController(() => this.imageChanged());
   }
 
@@ -129,7 +139,7 @@ export class Timekeeper implements Component {
     // A caller that is new, or whose clock has moved, may change the vote.
     const originMs = caller.hostMs - clock.monotonicMs();
     const seenMs = this.#seenOriginsMs.get(caller.nodeId);
-    const isNews = seenMs === undefined || !agree(seenMs, originMs);
+    const isNews = seenMs === undefined || !clocksAgree(seenMs, originMs);
     if (isNews && otherNodes.addresses().has(caller.nodeId)) {
       this.#seenOriginsMs.set(caller.nodeId, originMs);
       this.#askSoon();
@@ -144,8 +154,9 @@ export class Timekeeper implements Component {
 
   #jumped(byMs: number): void {
     const { logger, otherNodes, timers } = this.#deps;
-    if (this.#sharesClock) return this.#believeHost();
-    if (this.#knowsNodes && otherNodes.addresses().size + 1 < VOTING_NODES_MIN) this.#believeHost();
+    if (this.#sharesClock) return this.#trustHostClock();
+    if (this.#knowsNodes && otherNodes.addresses().size + 1 < VOTING_NODES_MIN)
+      this.#trustHostClock();
     logger.warn("this machine's clock has jumped, or the machine has slept", {
       byMs: Math.round(byMs),
     });
@@ -162,7 +173,7 @@ export class Timekeeper implements Component {
     if (!this.#isRunning || !clock.isSettled() || !isFutureDate(recordedMs, clock.wallMs())) return;
     if (otherNodes.addresses().size + 1 < VOTING_NODES_MIN) return;
     this.#isConfirmed = false;
-    clock.doubt();
+    clock.unsettle();
     this.#beginRound();
   }
 
@@ -192,7 +203,7 @@ export class Timekeeper implements Component {
     const { clock, otherNodes } = this.#deps;
     const request = { nodeId: this.#nodeId, hostMs: clock.host.wallMs() };
     const sentMs = clock.monotonicMs();
-    const timeoutMs = stretched(this.#deps, ANSWER_MS);
+    const timeoutMs = stretchedTimeoutMs(this.#deps, ANSWER_MS);
     const answer = await otherNodes.call(address, DiscoveryService.readClock, request, timeoutMs);
     if (answer === 'tooOld') round.answered.add(nodeId);
     if (answer === 'tooOld' || answer === 'silent' || answer.nodeId !== nodeId) return;
@@ -207,7 +218,7 @@ export class Timekeeper implements Component {
     // Do not wait for frozen nodes once a majority has answered.
     if (clock.isSettled() || round !== this.#round) return;
     const own = this.#ownReading();
-    if (!agree(own.hostOriginMs, round.hostOriginMs)) return;
+    if (!clocksAgree(own.hostOriginMs, round.hostOriginMs)) return;
     const originMs = this.#majorityOf(round, own);
     if (originMs !== undefined) this.#confirm(originMs, own);
   }
@@ -217,11 +228,11 @@ export class Timekeeper implements Component {
     const wasSettled = clock.isSettled();
     if (round !== this.#round) return;
     const own = this.#ownReading();
-    if (!agree(own.hostOriginMs, round.hostOriginMs)) return this.#beginRound();
+    if (!clocksAgree(own.hostOriginMs, round.hostOriginMs)) return this.#beginRound();
 
     const originMs = this.#majorityOf(round, own) ?? holdoverTime(own, round.readings);
     if (originMs !== undefined) this.#confirm(originMs, own);
-    else if (!wasSettled && this.#hasAskedEnough(round, own)) this.#believeHost();
+    else if (!wasSettled && this.#hasAskedEnough(round, own)) this.#trustHostClock();
     if (clock.isSettled())
       this.#wrongClocks.review([own, ...round.readings], clock.originMs, this.#isConfirmed);
 
@@ -255,7 +266,9 @@ export class Timekeeper implements Component {
     }
     const nodeCount = others.size + 1;
     if (nodeCount < VOTING_NODES_MIN || answered.size === others.size) return true;
-    const isUnanimous = readings.every(({ hostOriginMs }) => agree(hostOriginMs, own.hostOriginMs));
+    const isUnanimous = readings.every(({ hostOriginMs }) =>
+      clocksAgree(hostOriginMs, own.hostOriginMs),
+    );
     if (isUnanimous && answered.size + 1 > nodeCount / 2) return true;
     const failures = (this.#failures ??= { sinceMs: clock.monotonicMs(), rounds: 0 });
     failures.rounds++;
@@ -272,7 +285,7 @@ export class Timekeeper implements Component {
     this.#deps.clock.settle(originMs, own.hostOriginMs);
   }
 
-  #believeHost(): void {
+  #trustHostClock(): void {
     const { hostOriginMs } = this.#ownReading();
     this.#isConfirmed = false;
     this.#failures = undefined;

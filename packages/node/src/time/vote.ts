@@ -17,7 +17,7 @@ export interface ClockReading {
   readonly confirmedOriginMs: number | undefined;
 }
 
-export const agree = (aMs: number, bMs: number): boolean =>
+export const clocksAgree = (aMs: number, bMs: number): boolean =>
   Math.abs(aMs - bMs) <= CLOCK_TOLERANCE_MS;
 
 /**
@@ -32,7 +32,7 @@ export function majorityTime(
   if (nodeCount < VOTING_NODES_MIN) return undefined;
   const origins = [own, ...others].map(({ hostOriginMs }) => hostOriginMs).sort((a, b) => a - b);
   const majorities = origins
-    .map((firstMs) => origins.filter((ms) => ms >= firstMs && agree(ms, firstMs)))
+    .map((firstMs) => origins.filter((ms) => ms >= firstMs && clocksAgree(ms, firstMs)))
     .filter((group) => group.length > nodeCount / 2);
   if (majorities.some((group) => group.includes(own.hostOriginMs))) return own.hostOriginMs;
   const [group = []] = majorities;
@@ -50,7 +50,7 @@ export function holdoverTime(
   const all = [own, ...others];
   for (const { confirmedOriginMs } of all) {
     if (confirmedOriginMs === undefined) continue;
-    const witness = all.find(({ hostOriginMs }) => agree(hostOriginMs, confirmedOriginMs));
+    const witness = all.find(({ hostOriginMs }) => clocksAgree(hostOriginMs, confirmedOriginMs));
     if (witness !== undefined) return witness.hostOriginMs;
   }
   return undefined;

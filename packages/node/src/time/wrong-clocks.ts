@@ -2,13 +2,13 @@
 import type { Ports } from '@relevo/base/ports';
 import { durationText } from '@relevo/base/quantities';
 import type { WrongClock } from '../peers/calls/inspection.ts';
-import { agree } from './vote.ts';
+import { clocksAgree } from './vote.ts';
 import type { ClockReading } from './vote.ts';
 
 /** How often the warning about a wrong clock is repeated. */
 const REMINDER_MS = 600_000;
 
-export class WrongClocks {
+export class ClockSkewMonitor {
   readonly #deps: Pick<Ports, 'clock' | 'logger'>;
   readonly #ownId: number;
   #current: readonly WrongClock[] = [];
@@ -40,7 +40,7 @@ export class WrongClocks {
   review(readings: readonly ClockReading[], originMs: number, isConfirmed: boolean): void {
     const wrong: WrongClock[] = [];
     for (const { nodeId, hostOriginMs } of readings) {
-      if (!agree(hostOriginMs, originMs))
+      if (!clocksAgree(hostOriginMs, originMs))
         wrong.push(this.#describe(nodeId, Math.round(hostOriginMs - originMs), isConfirmed));
       else if (this.#warned.delete(nodeId))
         this.#deps.logger.info('a clock is right again', { of: nodeId });
@@ -63,7 +63,7 @@ export class WrongClocks {
   #warn({ nodeId, offsetMs, problem, advice }: WrongClock): void {
     const atMs = this.#deps.clock.monotonicMs();
     const last = this.#warned.get(nodeId);
-    if (last && agree(last.offsetMs, offsetMs) && atMs - last.atMs < REMINDER_MS) return;
+    if (last && clocksAgree(last.offsetMs, offsetMs) && atMs - last.atMs < REMINDER_MS) return;
     this.#warned.set(nodeId, { offsetMs, atMs });
     this.#deps.logger.warn('a clock is wrong', { of: nodeId, offsetMs, problem, do: advice });
   }

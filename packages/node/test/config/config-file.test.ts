@@ -3,8 +3,8 @@ import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { readConfig } from '#compiled/config/config-file';
-import { variableOf, type NodeConfig } from '#compiled/config/node-config';
-import { secretsIn } from '#compiled/security/cluster-secret';
+import { environmentVariableOf, type NodeConfig } from '#compiled/config/node-config';
+import { parseSecretFile } from '#compiled/security/cluster-secret';
 
 let directory = '';
 beforeEach(() => {
@@ -130,7 +130,7 @@ describe('a configuration file', () => {
     ['log.level', 'WARN', 'warn'],
   ])('may say %s: %s, and so may the environment', (key, value, meant) => {
     expect(saved(`${text}${key}: ${value}`)).toMatchObject({ [key]: meant });
-    const environment = { [variableOf(key)]: value };
+    const environment = { [environmentVariableOf(key)]: value };
     expect(readConfig(configure('data'), { environment })).toMatchObject({ [key]: meant });
   });
 
@@ -177,7 +177,7 @@ describe('a configuration file', () => {
 describe('a secret file', () => {
   const secret = 'a'.repeat(40);
   const secrets = (bytes: Uint8Array, warnings: string[] = []): string[] =>
-    secretsIn(bytes, 'secret', (warning) => warnings.push(warning)).map((one) =>
+    parseSecretFile(bytes, 'secret', (warning) => warnings.push(warning)).map((one) =>
       Buffer.from(one).toString(),
     );
 

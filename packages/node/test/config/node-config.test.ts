@@ -1,6 +1,6 @@
 import { CONFIG_KEYS, ConfigError, resolveConfig } from '#compiled/config/node-config';
-import { serviceLinksIn } from '#compiled/config/service-links';
-import { HIDDEN, SECRET_SETTINGS } from '#compiled/config/security-config';
+import { kubernetesServiceVariables } from '#compiled/config/service-links';
+import { REDACTED_VALUE, SECRET_SETTINGS } from '#compiled/config/security-config';
 import { expect, test } from 'vitest';
 
 const minimal = {
@@ -171,7 +171,7 @@ test('variables that Kubernetes sets for a service named relevo are ignored', ()
   };
   expect(resolveConfig({ file: minimal, environment })).toEqual(resolveConfig({ file: minimal }));
   const all = { ...environment, RELEVO_NODE_ID: '1', RELEVO_PORT_9093_TCP: undefined, PORT: '1' };
-  expect(serviceLinksIn(all)).toHaveLength(9);
+  expect(kubernetesServiceVariables(all)).toHaveLength(9);
 });
 
 test.each([
@@ -215,7 +215,7 @@ test('all mistakes are reported at once', () => {
 
 test.each(CONFIG_KEYS)('a wrong value of %s is refused with what is valid', (key) => {
   const refusals = ['!!', 'a,b', '1.5', 1.5, -7, true, [], [7], [{}], ['']].flatMap((value) => {
-    const line = `- ${key} (${SECRET_SETTINGS.has(key) ? HIDDEN : JSON.stringify(value)}): `;
+    const line = `- ${key} (${SECRET_SETTINGS.has(key) ? REDACTED_VALUE : JSON.stringify(value)}): `;
     const text = mistakesOf({ ...minimal, log: {}, 'log.dir': 'data', [key]: value });
     return text.split('\n').flatMap((one) => one.split(line)[1] ?? []);
   });

@@ -1,6 +1,6 @@
 /** What the balancer logs when a round ends early. A round is too short for a simulated election to hit it. */
 import { Balancer } from '#compiled/controller/balancer';
-import { notController } from '#compiled/controller/controller-errors';
+import { notControllerError } from '#compiled/controller/controller-errors';
 import { ApiError } from '@relevo/base/errors';
 import { METADATA_VERSION, MOVES_LEVEL } from '@relevo/controller/cluster/features';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
@@ -36,7 +36,7 @@ async function linesOf(execute: (balancer: Balancer) => Promise<void>): Promise<
 
 test.each([
   ['while it plans', (balancer: Balancer) => Promise.resolve(balancer.stop())],
-  ['before a command', () => Promise.reject(notController(undefined))],
+  ['before a command', () => Promise.reject(notControllerError(undefined))],
   ['during a command', () => Promise.reject(new ApiError('NOT_CONTROLLER', 'outcome unknown'))],
 ])('a change of controller %s is no error', async (_, execute) => {
   expect(await linesOf(execute)).toEqual(['debug: the balancer was interrupted']);

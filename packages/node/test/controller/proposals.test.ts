@@ -9,7 +9,7 @@ import { imageHash } from '@relevo/controller/metadata/image-hash';
 import { violationsOf } from '@relevo/controller/metadata/invariants';
 import { replay } from '@relevo/controller/replay';
 import { TOPIC_DEFAULTS } from '@relevo/controller/settings/topic-config';
-import { ENTRY_BYTES_MAX, Proposals } from '#compiled/controller/proposals';
+import { ENTRY_BYTES_MAX, MetadataProposals } from '#compiled/controller/proposals';
 import { decodeRecords } from '#compiled/metadata/record-codec';
 import { describe, expect, test } from 'vitest';
 
@@ -35,10 +35,10 @@ class Bench {
   readonly confirming: { readonly resolve: () => void; readonly reject: (e: Error) => void }[] = [];
   readonly #soon: (() => void)[] = [];
   lost: string | undefined;
-  readonly proposals: Proposals;
+  readonly proposals: MetadataProposals;
 
   constructor() {
-    this.proposals = new Proposals({
+    this.proposals = new MetadataProposals({
       timers: {
         after: () => {
           throw new Error('no timer is needed');

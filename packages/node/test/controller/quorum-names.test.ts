@@ -2,7 +2,7 @@ import { brokerId } from '@relevo/base/ids';
 import type { Ports, ProbeResult } from '@relevo/base/ports';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
-import { QuorumNames } from '#compiled/metadata/quorum-names';
+import { VoterAddressCheck } from '#compiled/metadata/quorum-names';
 
 const VOTERS = [1, 2, 3].map((id) => ({ id: brokerId(id), address: `broker-${id}:9093` }));
 
@@ -28,7 +28,7 @@ async function told(answer: (name: string, nowMs: number) => ProbeResult): Promi
       result.probes++;
       return Promise.resolve(answer(address, nowMs()));
     };
-    const names = new QuorumNames(
+    const names = new VoterAddressCheck(
       { clock, timers, logger, transport: { probe } },
       {
         voters: () => VOTERS,

@@ -1,4 +1,4 @@
-/** Members of groups on simulated brokers, through the service `Groups`. */
+/** Members of groups on simulated brokers, through the service `GroupCoordinators`. */
 import { ERRORS } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { MessageStream, Ports } from '@relevo/base/ports';

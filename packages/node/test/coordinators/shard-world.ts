@@ -9,10 +9,10 @@ import type {
   Reply,
   Shard,
 } from '@relevo/coordination/shard';
-import { NOTHING } from '@relevo/coordination/shard';
+import { EMPTY_DECISION } from '@relevo/coordination/shard';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import { ShardHost } from '#compiled/coordinators/shard-host';
-import type { Outcome } from '#compiled/coordinators/running-shard';
+import type { ShardCallOutcome } from '#compiled/coordinators/running-shard';
 import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
 
 export const SESSION_MS = 1_000;
@@ -45,16 +45,16 @@ class TableShard implements Shard<Asked, string, string> {
         return answer(to, this.#table.get(asked.key) ?? 'nothing');
       case 'await':
         this.#waiting.set(to, asked.key);
-        return NOTHING;
+        return EMPTY_DECISION;
       case 'keep':
         this.#sessions.set(asked.key, monotonicMs + SESSION_MS);
         return answer(to, this.#table.get(asked.key) ?? 'nothing');
     }
   }
 
-  isSentOnce = (asked: Asked): boolean =>
+  isNeverRetried = (asked: Asked): boolean =>
     asked.kind === 'set' && Object.values(asked.values).includes('left');
-  needsLatest = (asked: Asked): boolean => asked.kind === 'get' && asked.key === 'latest';
+  needsFreshState = (asked: Asked): boolean => asked.kind === 'get' && asked.key === 'latest';
   needsAllWritten = (asked: Asked): boolean => asked.kind === 'get' && asked.key === 'written';
 
   #woken(values: Readonly<Record<string, string>>): Reply<string>[] {
@@ -64,25 +64,25 @@ class TableShard implements Shard<Asked, string, string> {
     });
   }
 
-  forget(call: CallId): void {
+  abandonCall(call: CallId): void {
     this.#waiting.delete(call);
   }
 
   tick({ monotonicMs }: Now): Decision<string, string> {
     const gone = [...this.#sessions].filter(([, endMs]) => endMs <= monotonicMs);
     for (const [key] of gone) this.#sessions.delete(key);
-    return { ...NOTHING, records: gone.map(([key]) => record(key, null)) };
+    return { ...EMPTY_DECISION, records: gone.map(([key]) => record(key, null)) };
   }
 
   nextDeadlineMs(): number | undefined {
     return this.#sessions.size === 0 ? undefined : Math.min(...this.#sessions.values());
   }
 
-  topicsChanged = (): Decision<string, string> => NOTHING;
+  topicsChanged = (): Decision<string, string> => EMPTY_DECISION;
   loaded({ monotonicMs }: Now): Decision<string, string> {
     const kept = [...this.#table.keys()].filter((key) => key.startsWith('kept'));
     for (const key of kept) this.#sessions.set(key, monotonicMs + SESSION_MS);
-    return NOTHING;
+    return EMPTY_DECISION;
   }
 
   replay({ key, value }: CoordinatorRecord): void {
@@ -97,7 +97,7 @@ const record = (key: string, value: string | null): CoordinatorRecord => ({
 });
 const reply = (to: CallId, response: string): Reply<string> => ({ to, outcome: { response } });
 const answer = (to: CallId, response: string): Decision<string, string> => ({
-  ...NOTHING,
+  ...EMPTY_DECISION,
   replies: [reply(to, response)],
 });
 
@@ -145,7 +145,7 @@ export class ShardWorld extends PartitionWorld {
   start(
     id: number,
     asked: Asked,
-    done: (outcome: Outcome<string>) => void,
+    done: (outcome: ShardCallOutcome<string>) => void,
   ): (() => void) | undefined {
     return this.hosts.get(id)?.call(0, asked, 100, done);
   }

@@ -5,7 +5,7 @@ import type { Ports } from '@relevo/base/ports';
 import { deleteTopicResponse } from '@relevo/rpc/gen/client/admin';
 import { ControllerAdminService } from '@relevo/rpc/gen/cluster/controller-admin';
 import { ControllerAdminClient } from '#compiled/lifecycle/admin-client';
-import { ChangeOrder } from '#compiled/lifecycle/change-order';
+import { AdminChangeOrder } from '#compiled/lifecycle/change-order';
 import { ControllerClient } from '#compiled/lifecycle/controller-client';
 import { MetadataPublisher } from '#compiled/metadata/metadata-publisher';
 import { World } from '@relevo/simulation/world';
@@ -38,7 +38,7 @@ async function deletion(disturb: (world: World, call: number) => void): Promise<
       { controllers: () => ['controller:1'], sessionTimeoutMs: 1500 },
     );
     const deps = { ...broker, image: () => publisher.image() };
-    const admin = new ControllerAdminClient(client, { ...deps, order: new ChangeOrder(deps) });
+    const admin = new ControllerAdminClient(client, { ...deps, order: new AdminChangeOrder(deps) });
     const ask = (): Promise<string> =>
       admin.deleteTopic('t').then(
         () => 'done',

@@ -3,7 +3,7 @@ import { ERRORS } from '@relevo/base/errors';
 import { brokerId, term } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type { Ports } from '@relevo/base/ports';
-import { notController } from '#compiled/controller/controller-errors';
+import { notControllerError } from '#compiled/controller/controller-errors';
 import { ControllerLocator } from '#compiled/lifecycle/controller-locator';
 import { DiskHealthCheck } from '#compiled/lifecycle/disk-health-check';
 import type { ControllerInfo } from '#compiled/metadata/metadata-publisher';
@@ -54,9 +54,9 @@ describe('the controller to ask', () => {
       addresses: () => ['c1:1', 'c2:1'],
       known: () => undefined,
     });
-    expect(locator.failed('c1:1', notController(info(3)))).toBe(true);
+    expect(locator.failed('c1:1', notControllerError(info(3)))).toBe(true);
     expect(locator.address()).toBe('c3:1');
-    locator.worked('c3:1');
+    locator.succeeded('c3:1');
     expect(locator.address()).toBe('c3:1');
     expect(locator.failed('c3:1', broken)).toBe(false);
     expect(locator.address()).toBe('c1:1');
@@ -67,9 +67,9 @@ describe('the controller to ask', () => {
       addresses: () => ['c1:1', 'c2:1'],
       known: () => undefined,
     });
-    expect(locator.failed('c1:1', notController(info(1)))).toBe(false);
-    expect(locator.failed('c2:1', notController(undefined))).toBe(false);
-    expect(notController(undefined).status).toBe(ERRORS.NOT_CONTROLLER.status);
+    expect(locator.failed('c1:1', notControllerError(info(1)))).toBe(false);
+    expect(locator.failed('c2:1', notControllerError(undefined))).toBe(false);
+    expect(notControllerError(undefined).status).toBe(ERRORS.NOT_CONTROLLER.status);
   });
 });
 

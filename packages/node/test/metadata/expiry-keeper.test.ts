@@ -1,14 +1,14 @@
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { PromMetrics } from '@relevo/runtime/metrics';
 import { expect, test } from 'vitest';
-import { ExpiryKeeper } from '#compiled/metadata/expiry-keeper';
+import { RetentionClock } from '#compiled/metadata/expiry-keeper';
 
 const DAY_MS = 24 * 3_600_000;
 const START_MS = 1_800_000_000_000;
 
 function node() {
   const now = { wallMs: START_MS, isSettled: true };
-  const keeper = new ExpiryKeeper(
+  const keeper = new RetentionClock(
     {
       clock: { wallMs: () => now.wallMs, monotonicMs: () => 0, isSettled: () => now.isSettled },
       metrics: new PromMetrics(),

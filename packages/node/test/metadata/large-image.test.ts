@@ -1,12 +1,12 @@
 /** An image that is large enough for layered maps, snapshots in several turns, and the warning about replicas. */
-import { EventLog } from '#compiled/controller/event-log';
+import { ControllerEventLogger } from '#compiled/controller/event-log';
 import { MetadataStreams } from '#compiled/controller/metadata-streams';
 import { MetadataPublisher } from '#compiled/metadata/metadata-publisher';
 import {
   decodeSnapshot,
   encodeSnapshot,
-  encodeSnapshotInTurns,
-  imageOf,
+  encodeSnapshotYielding,
+  imageFromSnapshot,
 } from '#compiled/metadata/record-codec';
 import { brokerId, logIndex, term, uuid, type Uuid } from '@relevo/base/ids';
 import { EMPTY_IMAGE, type ClusterImage } from '@relevo/controller/image';
@@ -45,7 +45,7 @@ test('a snapshot that takes several turns has the same bytes, and gives the same
   );
   const world = new World({ seed: 1 });
   const bytes = await world.run(async () => {
-    const encoding = encodeSnapshotInTurns(image, (await world.boot('node')).timers);
+    const encoding = encodeSnapshotYielding(image, (await world.boot('node')).timers);
     expect(encoding).toBeInstanceOf(Promise);
     return encoding;
   });
@@ -82,7 +82,12 @@ test.each([
   });
   const pieces = parts.slice(1).map((part) => part.snapshot?.records ?? part.snapshotRecords);
   expect(pieces).toHaveLength(count);
-  const received = imageOf({ index: 1, term: 1, records: pieces.flat(), deletedTopicIds: [] });
+  const received = imageFromSnapshot({
+    index: 1,
+    term: 1,
+    records: pieces.flat(),
+    deletedTopicIds: [],
+  });
   expect(imageHash(received)).toBe(imageHash(image));
 });
 
@@ -95,7 +100,7 @@ test('new partitions beyond the tested limit cause one warning', async () => {
     onLog: (line) => void warnings.push(JSON.stringify(line)),
   });
   await world.run(async () => {
-    const log = new EventLog(await world.boot('node'));
+    const log = new ControllerEventLogger(await world.boot('node'));
     for (const replicas of [100_000, 100_001, 100_002]) {
       const replicaCounts = new Map([[brokerId(2), { replicas, leaders: 0 }]]);
       log.write(fullDelta(image), { ...image, replicaCounts });

@@ -17,7 +17,7 @@ import {
   decodeSnapshot,
   encodeRecords,
   encodeSnapshot,
-  imageOf,
+  imageFromSnapshot,
 } from '#compiled/metadata/record-codec';
 import { World } from '@relevo/simulation/world';
 import { describe, expect, test } from 'vitest';
@@ -242,7 +242,7 @@ class Receiver implements MessageStream<MetadataLogPart> {
   publisher(): MetadataPublisher {
     const publisher = new MetadataPublisher({ metrics: NO_METRICS });
     for (const { snapshot, entries } of this.parts) {
-      if (snapshot !== undefined) publisher.restoreImage(imageOf(snapshot));
+      if (snapshot !== undefined) publisher.restoreImage(imageFromSnapshot(snapshot));
       publisher.applyCommitted(
         entries.map(({ index, term: of, data }) => ({
           index: logIndex(index),

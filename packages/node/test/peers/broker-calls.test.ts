@@ -4,12 +4,12 @@ import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { RpcError } from '@relevo/base/ports';
 import type { MessageStream } from '@relevo/base/ports';
 import { BrokerCalls } from '#compiled/peers/broker-calls';
-import { ACTIVITY } from '#compiled/peers/calls/inspection';
-import { RETAINED_SHARDS } from '#compiled/peers/calls/mqtt';
+import { ACTIVITY_STREAM } from '#compiled/peers/calls/inspection';
+import { MQTT_RETAINED_SHARD_CALL } from '#compiled/peers/calls/mqtt';
 import { PROXY_ACKNOWLEDGE, PROXY_RELEASE_ALL } from '#compiled/peers/calls/queues';
 import { LEASES_PROGRESS } from '#compiled/peers/calls/stateless';
-import { NoAnswer } from '#compiled/peers/connections';
-import { oldGroupCall, oldGroupRoutes } from '#compiled/peers/old-group-calls';
+import { NoAnswerError } from '#compiled/peers/connections';
+import { legacyGroupCall, legacyGroupRoutes } from '#compiled/peers/old-group-calls';
 import { World } from '@relevo/simulation/world';
 import { describe, expect, test } from 'vitest';
 
@@ -47,7 +47,7 @@ async function withTwoBrokers(scenario: (brokers: TwoBrokers) => Promise<void>):
         const calls = new BrokerCalls(brokerId(id), { ...ports, logger, image: () => known });
         const routes = [
           ...calls.routes(),
-          ...oldGroupRoutes(
+          ...legacyGroupRoutes(
             async (call) => ({ exists: true, call }),
             async () => [],
           ),
@@ -108,7 +108,7 @@ test('other brokers are reached by the older route below metadata.version 7', ()
 
 test('bytes that a coordinator has read from a socket survive the older route', () =>
   withTwoBrokers(async ({ both }) => {
-    const call = both((calls) => oldGroupCall(calls));
+    const call = both((calls) => legacyGroupCall(calls));
     const request = { group: 'g', topicIds: [], extra: Buffer.of(1, 2) };
     const answered = await call(OTHER, { kind: 'lockShareGroup', request }, 1_000);
     expect(answered.call.request.extra).toEqual(Uint8Array.of(1, 2));
@@ -202,13 +202,13 @@ describe('what arrives is checked', () => {
       const call = both((calls) =>
         calls.define(LEASES_PROGRESS, async () => [{ partition: 0, from: Infinity }]),
       );
-      await expect(call(OTHER, where)).rejects.toBeInstanceOf(NoAnswer);
+      await expect(call(OTHER, where)).rejects.toBeInstanceOf(NoAnswerError);
       expect(errors).toEqual([expect.stringContaining('response[0].from is not a number')]);
     }));
 
   test('the kind of a call selects its schemas', () =>
     withTwoBrokers(async ({ both }) => {
-      const call = both((calls) => calls.define(RETAINED_SHARDS, async () => 7));
+      const call = both((calls) => calls.define(MQTT_RETAINED_SHARD_CALL, async () => 7));
       const ask = (kind, request) => call(OTHER, { partition: 0, kind, request });
       expect(await ask('count', null)).toBe(7);
       await expect(ask('follow', {})).rejects.toThrow('request.topicId is not a string');
@@ -221,7 +221,7 @@ describe('what arrives is checked', () => {
     withTwoBrokers(async ({ both, settle }) => {
       const heard = [];
       const open = both((calls) =>
-        calls.defineStream(ACTIVITY, (_, stream) => {
+        calls.defineStream(ACTIVITY_STREAM, (_, stream) => {
           for (const events of [[], 'none', []]) stream.send({ samples: [], events });
           return { onMessage: () => undefined, onEnd: () => undefined };
         }),

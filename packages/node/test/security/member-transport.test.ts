@@ -12,8 +12,8 @@ import type {
   Transport,
 } from '@relevo/base/ports';
 import { route } from '@relevo/base/ports';
-import { memberPath, rawMethod } from '#compiled/security/member-routes';
-import { Members } from '#compiled/security/members';
+import { authenticatedPath, rawMethod } from '#compiled/security/member-routes';
+import { PeerAuth } from '#compiled/security/members';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { transportContract } from '../../../base/test/transport-contract.ts';
@@ -32,7 +32,7 @@ function guarded(ports: Ports, nodeId: number): Transport {
   // The contract calls methods that nobody serves, and the caller must find out.
   const options = { nodeId, clusterId: 'contract', secrets, required: nodeId === 1 };
   const others = (): ReadonlyMap<BrokerId, string> => new Map();
-  const members = new Members({ ...ports, others }, options);
+  const members = new PeerAuth({ ...ports, others }, options);
   return {
     ...members.transport,
     dial: (address) => {
@@ -117,7 +117,8 @@ test('silent callers cannot keep members out', async () => {
     await guarded(server, 1).listen('server:1', routes);
     const silent = outsider.transport.dial('server:1');
     const events = { onMessage: () => undefined, onEnd: () => undefined };
-    for (let i = 0; i < 2_500; i++) silent.open(rawMethod(memberPath(ECHO.path), 'bidi'), events);
+    for (let i = 0; i < 2_500; i++)
+      silent.open(rawMethod(authenticatedPath(ECHO.path), 'bidi'), events);
     await world.sleep(100);
     const channel = guarded(member, 2).dial('server:1');
     expect(await channel.call(ECHO, 'here', { deadlineMs: 1_000 })).toBe('here');
@@ -144,7 +145,7 @@ test('the transport learns that a caller is a node only after its proof', async 
           }
         : each;
     const options = { nodeId: 1, clusterId: 'contract', secrets, required: true };
-    const members = new Members({ ...server, others: () => new Map() }, options);
+    const members = new PeerAuth({ ...server, others: () => new Map() }, options);
     const routes = members.guard([route(ECHO, (said) => Promise.resolve(said))]).map(told);
     await server.transport.listen('server:1', routes);
     const refused = outsider.transport

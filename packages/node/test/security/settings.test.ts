@@ -1,12 +1,12 @@
 import { SILENT_LOGGER } from '@relevo/base/ports';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
-import { brokerEntries } from '@relevo/kafka-server/broker-settings';
-import { aclModeOf, securityOf } from '#compiled/config/listener-security';
+import { brokerConfigEntries } from '@relevo/kafka-server/broker-settings';
+import { aclModeOf, listenerSecurityOf } from '#compiled/config/listener-security';
 import { resolveConfig } from '#compiled/config/node-config';
-import { settingsAt } from '#compiled/config/node-settings';
-import { checkTogether } from '#compiled/config/setting-checks';
+import { resolveNodeSettings } from '#compiled/config/node-settings';
+import { checkNoSettingConflicts } from '#compiled/config/setting-checks';
 import { describeSettings } from '#compiled/config/setting-descriptions';
-import { logOpenListeners } from '#compiled/security/listener-audience';
+import { warnOfUnauthenticatedListeners } from '#compiled/security/listener-audience';
 import { expect, test } from 'vitest';
 
 const MAP = 'listener.security.protocol.map';
@@ -30,8 +30,11 @@ function configWith(settings) {
 
 test('the name of a listener counts only once security is configured', () => {
   const named = { 'listener.kafka': 'SASL_SSL://127.0.0.1:9092' };
-  expect(securityOf(configWith(named), 'SASL_SSL')).toMatchObject({ hasTls: false, login: 'none' });
-  expect(securityOf(configWith({ ...named, ...SECURE }), 'SASL_SSL')).toEqual({
+  expect(listenerSecurityOf(configWith(named), 'SASL_SSL')).toMatchObject({
+    hasTls: false,
+    login: 'none',
+  });
+  expect(listenerSecurityOf(configWith({ ...named, ...SECURE }), 'SASL_SSL')).toEqual({
     hasTls: true,
     login: 'sasl',
     isLoginOptional: false,
@@ -66,10 +69,10 @@ test.each([
 
 test('enforce is refused if it would lock everybody out, but a node never ignores it', () => {
   const stored = { brokerSettings: new Map([[-1, new Map([['acl.mode', 'enforce']])]]) };
-  expect(() => checkTogether(configWith({}), { brokerSettings: new Map() }, stored)).toThrow(
-    'nobody could grant',
-  );
-  expect(aclModeOf(settingsAt(configWith({}), stored, 1).config)).toBe('enforce');
+  expect(() =>
+    checkNoSettingConflicts(configWith({}), { brokerSettings: new Map() }, stored),
+  ).toThrow('nobody could grant');
+  expect(aclModeOf(resolveNodeSettings(configWith({}), stored, 1).config)).toBe('enforce');
 });
 
 const OUTSIDE = { 'listener.grpc': '192.0.2.1:9093', 'listener.kafka': '0.0.0.0:9092' };
@@ -80,7 +83,7 @@ test.each([
   [{ ...OUTSIDE, ...SECURE }, 0],
 ])('a node warns once if other machines need no login: %j', (settings, count) => {
   const warnings = [];
-  logOpenListeners(configWith(settings), {
+  warnOfUnauthenticatedListeners(configWith(settings), {
     ...SILENT_LOGGER,
     warn: (event) => warnings.push(event),
   });
@@ -97,6 +100,9 @@ test.each([
   ],
 ])('Kafka clients see one map, with the protocols in effect (%#)', (settings, expected) => {
   const config = configWith({ 'listener.kafka': '127.0.0.1:9092', ...settings });
-  const entries = brokerEntries(describeSettings(config, EMPTY_IMAGE, config['node.id']), config);
+  const entries = brokerConfigEntries(
+    describeSettings(config, EMPTY_IMAGE, config['node.id']),
+    config,
+  );
   expect(entries.filter(({ name }) => name === MAP).map(({ value }) => value)).toEqual([expected]);
 });

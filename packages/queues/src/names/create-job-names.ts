@@ -1,32 +1,36 @@
 /** Builds the services for the names of jobs, and lets the names that this broker coordinates expire. */
-import type { Component } from '@relevo/node/component';
+import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import type { NameWatchers } from '@relevo/services/relay/create-keyed-sends';
-import { JobCalls } from './job-calls.ts';
-import type { JobCallsDeps } from './job-calls.ts';
-import { NameExpiry } from './name-expiry.ts';
-import type { NameExpiryDeps } from './name-expiry.ts';
-import { NameStore } from './name-store.ts';
-import type { NameStoreDeps } from './name-store.ts';
-import { NamedSends } from './named-sends.ts';
-import type { NamedSendsDeps } from './named-sends.ts';
+import type { JobNameWatchers } from '@relevo/services/relay/create-keyed-sends';
+import { SingleJobService } from './job-calls.ts';
+import type { SingleJobServiceDeps } from './job-calls.ts';
+import { JobNameExpiry } from './name-expiry.ts';
+import type { JobNameExpiryDeps } from './name-expiry.ts';
+import { JobNameStore } from './name-store.ts';
+import type { JobNameStoreDeps } from './name-store.ts';
+import { NamedJobSends } from './named-sends.ts';
+import type { NamedJobSendsDeps } from './named-sends.ts';
 import { TopicQueues } from './topic-queues.ts';
 import type { TopicQueuesDeps } from './topic-queues.ts';
 
-type Deps = { readonly nameWatchers: NameWatchers } & NameStoreDeps &
+type Deps = { readonly nameWatchers: JobNameWatchers } & JobNameStoreDeps &
   TopicQueuesDeps &
-  Omit<NamedSendsDeps & JobCallsDeps & NameExpiryDeps, 'names' | 'topicQueues'>;
+  Omit<NamedJobSendsDeps & SingleJobServiceDeps & JobNameExpiryDeps, 'names' | 'topicQueues'>;
 
 export function createJobNames(
   config: NodeConfig,
   given: Deps,
-): { readonly namedSends: NamedSends; readonly jobCalls: JobCalls; readonly component: Component } {
-  const deps = { ...given, names: new NameStore(given), topicQueues: new TopicQueues(given) };
-  const expiry = new NameExpiry(config['share.job.names.retention.ms'], deps);
+): {
+  readonly namedSends: NamedJobSends;
+  readonly jobCalls: SingleJobService;
+  readonly component: NodeComponent;
+} {
+  const deps = { ...given, names: new JobNameStore(given), topicQueues: new TopicQueues(given) };
+  const expiry = new JobNameExpiry(config['share.job.names.retention.ms'], deps);
   deps.nameWatchers.add((stored) => void expiry.sweep(stored));
   return {
-    namedSends: new NamedSends(deps),
-    jobCalls: new JobCalls(deps),
+    namedSends: new NamedJobSends(deps),
+    jobCalls: new SingleJobService(deps),
     component: { name: 'names of jobs', routes: () => deps.topicQueues.routes() },
   };
 }

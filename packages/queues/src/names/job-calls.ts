@@ -2,12 +2,12 @@
 import { ApiError } from '@relevo/base/errors';
 import type { PeekedJob } from '@relevo/node/peers/calls/queues';
 import { existingTopic } from '@relevo/services/core/access';
-import type { Known } from '@relevo/services/core/access';
+import type { TopicLookupDeps } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import type { Cancellation, QueueAdmin } from '../services/queue-admin.ts';
-import { jobOf, unlessCutOff } from './job-name.ts';
-import type { JobName } from './job-name.ts';
-import type { NameKey, NameStore, NameStoreDeps } from './name-store.ts';
+import type { CancelJobResult, QueueAdmin } from '../services/queue-admin.ts';
+import { latestWrittenJob, unlessLostInFailover } from './job-name.ts';
+import type { JobNameEntry } from './job-name.ts';
+import type { JobNameKey, JobNameStore, JobNameStoreDeps } from './name-store.ts';
 
 /** How often a look-up follows a name whose job is replaced meanwhile. */
 const LOOK_UPS_MAX = 20;
@@ -20,28 +20,28 @@ interface PlacedJob {
 }
 
 /** A job that is asked for by `jobId` alone has the offset -1. */
-export interface AskedJob extends PlacedJob {
+export interface JobQuery extends PlacedJob {
   readonly jobId?: string | undefined;
 }
 
 interface Resolved {
   readonly job: PlacedJob;
-  readonly stored?: { readonly at: NameKey; readonly name: JobName };
+  readonly stored?: { readonly at: JobNameKey; readonly name: JobNameEntry };
 }
 
-export interface JobCallsDeps extends Known, Pick<NameStoreDeps, 'freshness'> {
-  readonly names: NameStore;
+export interface SingleJobServiceDeps extends TopicLookupDeps, Pick<JobNameStoreDeps, 'freshness'> {
+  readonly names: JobNameStore;
   readonly queues: QueueAdmin;
 }
 
-export class JobCalls {
-  readonly #deps: JobCallsDeps;
+export class SingleJobService {
+  readonly #deps: SingleJobServiceDeps;
 
-  constructor(deps: JobCallsDeps) {
+  constructor(deps: SingleJobServiceDeps) {
     this.#deps = deps;
   }
 
-  async job(caller: Caller, asked: AskedJob): Promise<PeekedJob & { readonly partition: number }> {
+  async job(caller: Caller, asked: JobQuery): Promise<PeekedJob & { readonly partition: number }> {
     let { job } = await this.#resolve(caller, 'peekJobs', asked);
     for (let lookUp = 1; ; lookUp++) {
       const status = { ...(await this.#deps.queues.job(caller, job)), partition: job.partition };
@@ -54,13 +54,13 @@ export class JobCalls {
   }
 
   /** Returns the place of the job. A name leads to the newest copy. */
-  async locate(caller: Caller, asked: AskedJob): Promise<PlacedJob> {
+  async locate(caller: Caller, asked: JobQuery): Promise<PlacedJob> {
     const { partition, offset } = asked.jobId === undefined ? asked : await this.job(caller, asked);
     return { group: asked.group, topic: asked.topic, partition, offset };
   }
 
   /** With both a name and a receipt, it cancels the receipt's job, so that a late repeat spares the name's next one. */
-  async cancel(caller: Caller, asked: AskedJob): Promise<Cancellation> {
+  async cancel(caller: Caller, asked: JobQuery): Promise<CancelJobResult> {
     const { queues, names } = this.#deps;
     const { job, stored } = await this.#resolve(caller, 'cancelJobs', asked);
     const meant = asked.offset < 0 ? job : asked;
@@ -77,7 +77,7 @@ export class JobCalls {
   async #resolve(
     caller: Caller,
     operation: 'peekJobs' | 'cancelJobs',
-    { jobId, ...asked }: AskedJob,
+    { jobId, ...asked }: JobQuery,
   ): Promise<Resolved> {
     if (jobId === undefined) return { job: asked };
     const { access, names, image, freshness } = this.#deps;
@@ -86,8 +86,8 @@ export class JobCalls {
     await names.checkLevel();
     if (!image().topicsByName.has(asked.topic)) await freshness.untilCurrent();
     const at = names.keyOf(existingTopic(this.#deps, caller, asked.topic), jobId);
-    const name = unlessCutOff(at.topic, await names.settled(at));
-    const { partition, offset } = jobOf(name) ?? {};
+    const name = unlessLostInFailover(at.topic, await names.settled(at));
+    const { partition, offset } = latestWrittenJob(name) ?? {};
     if (name && partition !== undefined && offset !== undefined)
       return { job: { ...asked, partition, offset }, stored: { at, name } };
     const message = `topic "${asked.topic}" has no job with the jobId ${JSON.stringify(jobId.slice(0, 300))}: none was sent, or it has been finished for longer than share.job.names.retention.ms`;

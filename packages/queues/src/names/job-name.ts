@@ -10,21 +10,21 @@
  */
 import type { LiveTopic } from '@relevo/controller/image';
 import { timelineOf } from '@relevo/controller/metadata/topic-image';
-import type { Plan } from '@relevo/services/relay/keyed-sends';
+import type { SendPlan } from '@relevo/services/relay/keyed-sends';
 import type { Receipt } from '@relevo/services/relay/records';
 
 /** A name remembers the senders of this many generations. A replacement that is further behind is dropped. */
 const GENERATIONS_KEPT = 8;
 
 /** It is stored as JSON in `__relevo_idempotency`, so fields can be added but not changed. */
-export interface JobName {
+export interface JobNameEntry {
   readonly topicId: string;
   /** The id of the topic's timeline when the plan was stored. */
   readonly timeline: string;
   readonly generation: number;
   /** The sends that have made the latest generations, oldest first. */
   readonly sendIds: readonly number[];
-  readonly plan: Plan;
+  readonly plan: SendPlan;
   /** The job of the generation before. */
   readonly previous?: Receipt | undefined;
   /** The queue in which `previous` is cancelled before the record is written. */
@@ -35,7 +35,7 @@ export interface JobName {
   readonly isCancelled?: true;
 }
 
-export interface NameSender {
+export interface NamedJobSender {
   readonly sendId: number;
   /** Empty unless the send is a replacement. */
   readonly replaceIn: string;
@@ -48,10 +48,14 @@ export interface NameSender {
  * - `contest`: write the send's record in place of the one that another send has planned.
  * - `repeat`: change nothing, and answer with the name's job.
  */
-export type Step = 'ask' | 'begin' | 'resume' | 'contest' | 'repeat';
+export type NamedSendStep = 'ask' | 'begin' | 'resume' | 'contest' | 'repeat';
 
 /** `isCancelled` says whether a queue has cancelled the name's job. */
-export function stepOf(name: JobName | undefined, send: NameSender, isCancelled: boolean): Step {
+export function nextNamedSendStep(
+  name: JobNameEntry | undefined,
+  send: NamedJobSender,
+  isCancelled: boolean,
+): NamedSendStep {
   const { sendId, revision } = send;
   const at = name?.sendIds.indexOf(sendId) ?? -1;
   if (name && at >= 0) return at === name.sendIds.length - 1 ? 'resume' : 'repeat';
@@ -64,33 +68,33 @@ export function stepOf(name: JobName | undefined, send: NameSender, isCancelled:
   }
   if (name === undefined) return 'begin';
   if (!isPlanned && !isCancelled) return 'repeat';
-  return revision === revisionOf(name) ? change : 'ask';
+  return revision === jobNameRevision(name) ? change : 'ask';
 }
 
 /** Counts a name's states: two for each generation. */
-export const revisionOf = (name: JobName | undefined): number =>
+export const jobNameRevision = (name: JobNameEntry | undefined): number =>
   name === undefined ? 0 : 2 * name.generation - (name.plan.written === undefined ? 1 : 0);
 
 export function nextGeneration(
   topic: LiveTopic,
-  stored: JobName | undefined,
-  { sendId, replaceIn }: NameSender,
-  plan: Plan,
-): JobName {
-  const before = unlessCutOff(topic, stored);
+  stored: JobNameEntry | undefined,
+  { sendId, replaceIn }: NamedJobSender,
+  plan: SendPlan,
+): JobNameEntry {
+  const before = unlessLostInFailover(topic, stored);
   return {
     topicId: topic.id,
     timeline: timelineOf(topic).id,
     generation: (stored?.generation ?? 0) + 1,
     sendIds: [...(before?.sendIds ?? []), sendId].slice(-GENERATIONS_KEPT),
     plan,
-    previous: jobOf(before),
+    previous: latestWrittenJob(before),
     replaceIn: replaceIn || undefined,
   };
 }
 
 /** Returns the latest job of the name that is known to be written. */
-export function jobOf(name: JobName | undefined): Receipt | undefined {
+export function latestWrittenJob(name: JobNameEntry | undefined): Receipt | undefined {
   const [written] = name?.plan.written ?? [];
   if (name === undefined || written === undefined) return name?.previous;
   const [offset, leaderEpoch, logAppendTimeMs, syncedOn] = written;
@@ -100,10 +104,13 @@ export function jobOf(name: JobName | undefined): Receipt | undefined {
 }
 
 /** Returns undefined if a failover or restore has removed the name's job, or has interrupted its send. */
-export function unlessCutOff(topic: LiveTopic, name: JobName | undefined): JobName | undefined {
+export function unlessLostInFailover(
+  topic: LiveTopic,
+  name: JobNameEntry | undefined,
+): JobNameEntry | undefined {
   const { id, ancestors } = timelineOf(topic);
   if (name === undefined || name.timeline === id) return name;
-  const job = name.plan.written && jobOf(name);
+  const job = name.plan.written && latestWrittenJob(name);
   const ends = ancestors.find((one) => one.id === name.timeline)?.ends;
   return job && job.offset < (ends?.[job.partition] ?? 0) ? name : undefined;
 }

@@ -9,37 +9,37 @@ import { nextTurn } from '@relevo/base/sleep';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import type { StoredNames } from '@relevo/coordination/idempotency/name-shard';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
-import { EARLIEST } from '@relevo/groups/log-offsets';
-import type { LogOffsets } from '@relevo/groups/log-offsets';
-import { jobOf, unlessCutOff } from './job-name.ts';
-import type { JobName } from './job-name.ts';
-import { parseName } from './name-store.ts';
-import type { NameStore } from './name-store.ts';
+import { EARLIEST_TIMESTAMP } from '@relevo/groups/log-offsets';
+import type { LogOffsetLookup } from '@relevo/groups/log-offsets';
+import { latestWrittenJob, unlessLostInFailover } from './job-name.ts';
+import type { JobNameEntry } from './job-name.ts';
+import { parseJobNameEntry } from './name-store.ts';
+import type { JobNameStore } from './name-store.ts';
 import type { TopicQueues } from './topic-queues.ts';
 
 const NAMES_PER_STEP = 500;
 
-export interface NameExpiryDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
+export interface JobNameExpiryDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
   readonly image: () => ClusterImage;
-  readonly names: NameStore;
+  readonly names: JobNameStore;
   readonly topicQueues: TopicQueues;
-  readonly offsets: LogOffsets;
+  readonly offsets: LogOffsetLookup;
 }
 
 interface Candidate {
   readonly key: string;
   readonly entry: object;
-  readonly name: JobName;
+  readonly name: JobNameEntry;
 }
 
-export class NameExpiry {
+export class JobNameExpiry {
   readonly #retentionMs: number;
-  readonly #deps: NameExpiryDeps;
+  readonly #deps: JobNameExpiryDeps;
   readonly #sweeping = new WeakSet<StoredNames>();
   /** For each entry of a name whose job was found finished: the monotonic time at which it may go. */
   readonly #expiresMs = new WeakMap<object, number>();
 
-  constructor(retentionMs: number, deps: NameExpiryDeps) {
+  constructor(retentionMs: number, deps: JobNameExpiryDeps) {
     this.#retentionMs = retentionMs;
     this.#deps = deps;
   }
@@ -55,7 +55,7 @@ export class NameExpiry {
       const due = keys.slice(from, from + NAMES_PER_STEP).flatMap((key) => {
         const entry = stored.get(key);
         if (!entry || (this.#expiresMs.get(entry) ?? 0) > clock.monotonicMs()) return [];
-        const name = parseName(entry.value);
+        const name = parseJobNameEntry(entry.value);
         return name && !failedTopics.has(name.topicId) ? { key, entry, name } : [];
       });
       for (const topicId of new Set(due.map(({ name }) => name.topicId))) {
@@ -88,14 +88,16 @@ export class NameExpiry {
     const { names, topicQueues, offsets } = this.#deps;
     const jobs = await Promise.all(
       all.map(async ({ key, name: stored }) => {
-        const name = unlessCutOff(topic, stored);
+        const name = unlessLostInFailover(topic, stored);
         // A sender may have died after its write.
-        return jobOf(name && !name.plan.written ? await names.probe({ topic, key }, name) : name);
+        return latestWrittenJob(
+          name && !name.plan.written ? await names.probe({ topic, key }, name) : name,
+        );
       }),
     );
     const starts = new Map<number, number>();
     for (const partition of new Set(jobs.flatMap((job) => job?.partition ?? [])))
-      starts.set(partition, await offsets.find(topic.name, partition, EARLIEST));
+      starts.set(partition, await offsets.find(topic.name, partition, EARLIEST_TIMESTAMP));
     const inLog = jobs.flatMap((job) =>
       job && job.offset >= (starts.get(job.partition) ?? 0) ? job : [],
     );

@@ -1,42 +1,42 @@
 /** Keeps the plan of one attempt of a keyed send under the job's name, and cancels the job that it replaces. */
 import { ApiError } from '@relevo/base/errors';
 import type { ReplacedState } from '@relevo/domain/record-ids';
-import { CLUSTER } from '@relevo/services/core/access';
-import type { Plan, PlanStore } from '@relevo/services/relay/keyed-sends';
+import { INTERNAL_CALLER } from '@relevo/services/core/access';
+import type { SendPlan, SendPlanStore } from '@relevo/services/relay/keyed-sends';
 import type { QueueAdmin } from '../services/queue-admin.ts';
 import { nextGeneration } from './job-name.ts';
-import type { JobName, NameSender, Step } from './job-name.ts';
+import type { JobNameEntry, NamedJobSender, NamedSendStep } from './job-name.ts';
 import { CONTENDER_HEADER, isSamePlan } from './name-store.ts';
-import type { NameKey, NameStore } from './name-store.ts';
+import type { JobNameKey, JobNameStore } from './name-store.ts';
 
-export interface Replacement {
+export interface JobReplacement {
   readonly replaced?: ReplacedState;
   readonly warning?: string | undefined;
 }
 
-export interface NamePlanDeps {
-  readonly names: NameStore;
+export interface NamedSendPlanDeps {
+  readonly names: JobNameStore;
   readonly queues: QueueAdmin;
 }
 
 /** What a send has found under its name, and has decided to do. */
-export interface Decided {
-  readonly at: NameKey;
-  readonly seen: JobName | undefined;
-  readonly step: Step;
+export interface NamedSendDecision {
+  readonly at: JobNameKey;
+  readonly seen: JobNameEntry | undefined;
+  readonly step: NamedSendStep;
 }
 
-export class NamePlan implements PlanStore {
+export class NamedSendPlan implements SendPlanStore {
   /** Whether the name has changed against this attempt, so that the send must decide again. */
-  isOvertaken = false;
-  replacement: Replacement = {};
-  readonly #deps: NamePlanDeps;
-  readonly #decided: Decided;
-  readonly #send: NameSender;
+  isSuperseded = false;
+  replacement: JobReplacement = {};
+  readonly #deps: NamedSendPlanDeps;
+  readonly #decided: NamedSendDecision;
+  readonly #send: NamedJobSender;
   /** The generation that this attempt carries out. */
-  #claimed: JobName | undefined;
+  #claimed: JobNameEntry | undefined;
 
-  constructor(decided: Decided, send: NameSender, deps: NamePlanDeps) {
+  constructor(decided: NamedSendDecision, send: NamedJobSender, deps: NamedSendPlanDeps) {
     this.#decided = decided;
     this.#send = send;
     this.#deps = deps;
@@ -51,40 +51,40 @@ export class NamePlan implements PlanStore {
 
   /** A keyed send calls this to store its plan, and again when its write has succeeded or failed. */
   async swap({ value }: { readonly value: string }): Promise<string> {
-    // The cast is safe, because the value comes from `KeyedSends`.
-    const plan = JSON.parse(value) as Plan;
+    // The cast is safe, because the value comes from `IdempotentSends`.
+    const plan = JSON.parse(value) as SendPlan;
     const [{ names }, { at }, claimed] = [this.#deps, this.#decided, this.#claimed];
     if (claimed === undefined) return JSON.stringify(await this.#claim(plan));
     if (plan.written === undefined) {
       const name = await names.get(at);
-      this.isOvertaken = !name || name.plan.written !== undefined || !isSamePlan(name, claimed);
+      this.isSuperseded = !name || name.plan.written !== undefined || !isSamePlan(name, claimed);
     } else {
       const name = await names.finish(at, claimed, plan.written);
       // Another attempt of this send may have made a later generation, which is not this record.
       const writer =
         name?.sendIds[name.sendIds.length - 1 - (name.generation - claimed.generation)];
-      this.isOvertaken = writer !== this.#send.sendId;
+      this.isSuperseded = writer !== this.#send.sendId;
     }
     return value;
   }
 
-  async #claim(wanted: Plan): Promise<Plan> {
+  async #claim(wanted: SendPlan): Promise<SendPlan> {
     const { sendId, replaceIn } = this.#send;
     const name = await this.#store(wanted);
     const plan = name && this.#planIn(name, wanted);
     if (name === undefined || plan === undefined) {
-      this.isOvertaken = true;
+      this.isSuperseded = true;
       // The keyed send gives up on a plan for other content, and keeps its producer id for later.
       return { ...wanted, id: -1, digest: '' };
     }
     this.#claimed = name;
     const replacement = await this.#cancelPrevious(name);
-    this.isOvertaken = plan.written !== undefined && name.sendIds.at(-1) !== sendId;
+    this.isSuperseded = plan.written !== undefined && name.sendIds.at(-1) !== sendId;
     if (replaceIn !== '') this.replacement = replacement;
     return plan;
   }
 
-  async #store(wanted: Plan): Promise<JobName | undefined> {
+  async #store(wanted: SendPlan): Promise<JobNameEntry | undefined> {
     const { at, seen, step } = this.#decided;
     const { names } = this.#deps;
     if (step === 'begin')
@@ -94,7 +94,7 @@ export class NamePlan implements PlanStore {
   }
 
   /** Returns the plan that this attempt may carry out, if any. */
-  #planIn(name: JobName, wanted: Plan): Plan | undefined {
+  #planIn(name: JobNameEntry, wanted: SendPlan): SendPlan | undefined {
     const { seen, step } = this.#decided;
     const { sendId, replaceIn } = this.#send;
     const { plan } = name;
@@ -114,17 +114,17 @@ export class NamePlan implements PlanStore {
   }
 
   /** The sender of the plan had the right to cancel, so whoever finishes the plan needs none. */
-  async #cancelPrevious({ previous, replaceIn: group }: JobName): Promise<Replacement> {
+  async #cancelPrevious({ previous, replaceIn: group }: JobNameEntry): Promise<JobReplacement> {
     if (previous === undefined || group === undefined) return {};
     const { queues } = this.#deps;
     const { partition, offset } = previous;
     const job = { group, topic: this.#decided.at.topic.name, partition, offset };
     try {
-      const { outcome, warning } = await queues.cancel(CLUSTER, job);
+      const { outcome, warning } = await queues.cancel(INTERNAL_CALLER, job);
       if (outcome === 'finished') return { replaced: outcome, warning };
       // An earlier attempt may have stopped the job, or it may have waited for a retry.
       const hasStarted =
-        outcome === 'running' || (await queues.job(CLUSTER, job)).deliveryCount > 0;
+        outcome === 'running' || (await queues.job(INTERNAL_CALLER, job)).deliveryCount > 0;
       return { replaced: hasStarted ? 'started' : 'waiting', warning };
     } catch (error) {
       // An unclean election has lost the previous job.

@@ -15,18 +15,18 @@ import { sleep } from '@relevo/base/sleep';
 import { JOB_NAMES_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { NAME_PREFIX } from '@relevo/coordination/idempotency/name-shard';
-import { EARLIEST } from '@relevo/groups/log-offsets';
-import type { LogOffsets } from '@relevo/groups/log-offsets';
+import { EARLIEST_TIMESTAMP } from '@relevo/groups/log-offsets';
+import type { LogOffsetLookup } from '@relevo/groups/log-offsets';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import { CLUSTER } from '@relevo/services/core/access';
+import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
-import type { KeyedSends, Plan } from '@relevo/services/relay/keyed-sends';
-import { portionsOf } from '@relevo/services/relay/portions';
+import type { IdempotentSends, SendPlan } from '@relevo/services/relay/keyed-sends';
+import { splitIntoBatches } from '@relevo/services/relay/portions';
 import type { Relay } from '@relevo/services/relay/relay';
-import { base64 } from '@relevo/services/security/passwords';
-import { unlessCutOff } from './job-name.ts';
-import type { JobName } from './job-name.ts';
+import { toBase64 } from '@relevo/services/security/passwords';
+import { unlessLostInFailover } from './job-name.ts';
+import type { JobNameEntry } from './job-name.ts';
 
 /** Marks the record of a send that has contested a plan. Its value is the send's id. */
 export const CONTENDER_HEADER = 'relevo-job-send';
@@ -36,24 +36,24 @@ const POLLING: RetryPolicy = { initialMs: 2, maxMs: 100 };
 const TIMEOUT_MS = 10_000;
 const DIGEST_BYTES = 18;
 
-export interface NameStoreDeps extends RetryDeps, Pick<Ports, 'cryptography'> {
+export interface JobNameStoreDeps extends RetryDeps, Pick<Ports, 'cryptography'> {
   readonly image: () => ClusterImage;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
   readonly relay: Relay;
-  readonly offsets: LogOffsets;
-  readonly keyedSends: KeyedSends;
+  readonly offsets: LogOffsetLookup;
+  readonly keyedSends: IdempotentSends;
 }
 
 /** Where a name is stored. */
-export interface NameKey {
+export interface JobNameKey {
   readonly topic: LiveTopic;
   readonly key: string;
 }
 
-export class NameStore {
-  readonly #deps: NameStoreDeps;
+export class JobNameStore {
+  readonly #deps: JobNameStoreDeps;
 
-  constructor(deps: NameStoreDeps) {
+  constructor(deps: JobNameStoreDeps) {
     this.#deps = deps;
   }
 
@@ -68,31 +68,35 @@ export class NameStore {
     throw new ApiError('UNSUPPORTED_VERSION', message);
   }
 
-  keyOf(topic: LiveTopic, jobId: string): NameKey {
+  keyOf(topic: LiveTopic, jobId: string): JobNameKey {
     const hash = this.#deps.cryptography.hash('sha256', utf8Encode(topic.id + jobId));
-    return { topic, key: NAME_PREFIX + base64(hash.subarray(0, DIGEST_BYTES)) };
+    return { topic, key: NAME_PREFIX + toBase64(hash.subarray(0, DIGEST_BYTES)) };
   }
 
-  async get({ key }: NameKey): Promise<JobName | undefined> {
-    return parseName(await this.#deps.keyedSends.storeOf(key).get());
+  async get({ key }: JobNameKey): Promise<JobNameEntry | undefined> {
+    return parseJobNameEntry(await this.#deps.keyedSends.storeOf(key).get());
   }
 
   /** Stores `next`, or deletes the name, if it is still as `seen`. Returns what is stored afterwards. */
   async swap(
-    { key }: Pick<NameKey, 'key'>,
-    seen: JobName | undefined,
-    next: JobName | undefined,
-  ): Promise<JobName | undefined> {
+    { key }: Pick<JobNameKey, 'key'>,
+    seen: JobNameEntry | undefined,
+    next: JobNameEntry | undefined,
+  ): Promise<JobNameEntry | undefined> {
     const value = next === undefined ? '' : JSON.stringify(next);
     const expected = seen && JSON.stringify(seen);
-    return parseName(await this.#deps.keyedSends.storeOf(key).swap({ value, expected }));
+    return parseJobNameEntry(await this.#deps.keyedSends.storeOf(key).swap({ value, expected }));
   }
 
   /**
    * Like `get`, but waits while another send than `sendId` is under way. A plan without offsets
    * means that its sender is slow or dead, and that the log did not have its record just now.
    */
-  async settled(at: NameKey, sendId?: number, timeoutMs?: number): Promise<JobName | undefined> {
+  async settled(
+    at: JobNameKey,
+    sendId?: number,
+    timeoutMs?: number,
+  ): Promise<JobNameEntry | undefined> {
     const patienceMs = Math.min(PATIENCE_MS, (timeoutMs || Infinity) * PATIENCE_SHARE);
     const { clock, timers, random } = this.#deps;
     const startMs = clock.monotonicMs();
@@ -100,7 +104,7 @@ export class NameStore {
     for (let poll = 0; clock.monotonicMs() - startMs < TIMEOUT_MS; poll++) {
       const name = await this.get(at);
       if (name === undefined || name.plan.written !== undefined) return name;
-      if (name.sendIds.at(-1) === sendId || !unlessCutOff(at.topic, name)) return name;
+      if (name.sendIds.at(-1) === sendId || !unlessLostInFailover(at.topic, name)) return name;
       const { generation } = name;
       if (generation !== awaited.generation) awaited = { generation, sinceMs: clock.monotonicMs() };
       if (clock.monotonicMs() - awaited.sinceMs < patienceMs)
@@ -114,7 +118,7 @@ export class NameStore {
   }
 
   /** Finishes the plan if the log has its record, and returns what is stored afterwards. It writes no record. */
-  async probe(at: NameKey, name: JobName): Promise<JobName | undefined> {
+  async probe(at: JobNameKey, name: JobNameEntry): Promise<JobNameEntry | undefined> {
     const { relay, clock } = this.#deps;
     const { id, epoch, details: { partition = 0 } = {} } = name.plan;
     const layout = { ...name.plan, wallMs: clock.wallMs() };
@@ -126,8 +130,8 @@ export class NameStore {
     };
     // The leader refuses a batch that is marked as invalid, unless it is a repeat.
     const call = { acks: -1, endMs: clock.monotonicMs() + TIMEOUT_MS, invalid: 'it is a probe' };
-    const empty = portionsOf(at.topic.name, [{ key: new Uint8Array(), partition }], layout);
-    let written: Plan['written'];
+    const empty = splitIntoBatches(at.topic.name, [{ key: new Uint8Array(), partition }], layout);
+    let written: SendPlan['written'];
     try {
       written = await Promise.all(
         empty.map(async (portion) => {
@@ -145,26 +149,29 @@ export class NameStore {
 
   /** Stores the offsets of `planned`, unless another broker has. Returns what is stored afterwards. */
   async finish(
-    at: NameKey,
-    planned: JobName,
-    written: Plan['written'],
-  ): Promise<JobName | undefined> {
-    let name: JobName | undefined = planned;
+    at: JobNameKey,
+    planned: JobNameEntry,
+    written: SendPlan['written'],
+  ): Promise<JobNameEntry | undefined> {
+    let name: JobNameEntry | undefined = planned;
     // A plan changes at most once before it is finished: when it is contested.
     while (name?.plan.written === undefined && name && isSamePlan(name, planned)) {
-      const next: JobName = { ...name, plan: { ...name.plan, ...(written && { written }) } };
+      const next: JobNameEntry = { ...name, plan: { ...name.plan, ...(written && { written }) } };
       name = await this.swap(at, name, name.isContested ? await this.#withWinner(at, next) : next);
     }
     return name;
   }
 
   /** Reads from the log which send has written the record of a contested plan. */
-  async #withWinner({ topic }: NameKey, name: JobName): Promise<JobName> {
+  async #withWinner({ topic }: JobNameKey, name: JobNameEntry): Promise<JobNameEntry> {
     const { plan, sendIds } = name;
     const [partition, offset] = [plan.details?.partition ?? 0, plan.written?.[0]?.[0] ?? 0];
     const record = await this.#read(topic.name, partition, offset);
     // A replaced leader may not have the record yet. Only one that has deleted it is believed.
-    if (!record && (await this.#deps.offsets.find(topic.name, partition, EARLIEST)) <= offset)
+    if (
+      !record &&
+      (await this.#deps.offsets.find(topic.name, partition, EARLIEST_TIMESTAMP)) <= offset
+    )
       throw new ApiError('REQUEST_TIMED_OUT', 'the job cannot be read yet: try again');
     const mark = record?.headers.find(({ key }) => key === CONTENDER_HEADER)?.value;
     if (record?.offset !== offset || mark === undefined) return name;
@@ -180,7 +187,7 @@ export class NameStore {
     const range = { topic, partitions: [partition], from: { offset, leaderEpoch: -1 } };
     return new Promise((resolve, reject) => {
       const consumer = this.#deps.relay.consume(
-        CLUSTER,
+        INTERNAL_CALLER,
         { ...range, upTo: 'committed', stopAtEnd: true },
         {
           records([record]) {
@@ -198,9 +205,9 @@ export class NameStore {
   }
 }
 
-export const isSamePlan = ({ plan: a }: JobName, { plan: b }: JobName): boolean =>
+export const isSamePlan = ({ plan: a }: JobNameEntry, { plan: b }: JobNameEntry): boolean =>
   a.id === b.id && a.epoch === b.epoch;
 
-/** The cast is safe, because only `NameStore` writes names. */
-export const parseName = (text: string): JobName | undefined =>
-  text === '' ? undefined : (JSON.parse(text) as JobName);
+/** The cast is safe, because only `JobNameStore` writes names. */
+export const parseJobNameEntry = (text: string): JobNameEntry | undefined =>
+  text === '' ? undefined : (JSON.parse(text) as JobNameEntry);

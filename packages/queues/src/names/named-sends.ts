@@ -13,63 +13,72 @@ import { JOB_ID_HEADER } from '@relevo/domain/queue-headers';
 import type { Caller } from '@relevo/services/core/caller';
 import { withRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
-import { checkIds, sendOnce } from '@relevo/services/relay/record-ids';
-import type { RecordIdsDeps, RecordWithId, SendOnce } from '@relevo/services/relay/record-ids';
+import { checkRecordIds, sendDeduplicated } from '@relevo/services/relay/record-ids';
+import type {
+  RecordIdsDeps,
+  RecordWithId,
+  DeduplicatedSend,
+} from '@relevo/services/relay/record-ids';
 import type { Receipt } from '@relevo/services/relay/records';
 import { ignoreApiError } from '../shares/share-admin.ts';
-import { jobOf, revisionOf, stepOf, unlessCutOff } from './job-name.ts';
-import type { NameSender } from './job-name.ts';
-import { NamePlan } from './name-plan.ts';
-import type { Decided, NamePlanDeps, Replacement } from './name-plan.ts';
+import {
+  latestWrittenJob,
+  jobNameRevision,
+  nextNamedSendStep,
+  unlessLostInFailover,
+} from './job-name.ts';
+import type { NamedJobSender } from './job-name.ts';
+import { NamedSendPlan } from './name-plan.ts';
+import type { NamedSendDecision, NamedSendPlanDeps, JobReplacement } from './name-plan.ts';
 import { CONTENDER_HEADER } from './name-store.ts';
 import type { TopicQueues } from './topic-queues.ts';
 
 const ROUNDS_MAX = 50;
 
 /** See `RecordWithId` in `produce.proto`. */
-interface NamedRecord extends RecordWithId, NameSender {
+interface NamedRecord extends RecordWithId, NamedJobSender {
   readonly jobId: string;
 }
 
-interface NamedSend extends SendOnce {
+interface NamedSend extends DeduplicatedSend {
   readonly records: readonly NamedRecord[];
 }
 
-export interface Sent extends Replacement {
+export interface SentJob extends JobReplacement {
   readonly receipt: Receipt;
   readonly isRepeat: boolean;
   readonly isCancelled?: boolean;
 }
 
 /** See `SendOnceOutcome` in `produce.proto`. */
-export type NamedOutcome = Sent | ApiError | { readonly revision: number | undefined };
+export type NamedSendOutcome = SentJob | ApiError | { readonly revision: number | undefined };
 
 /** One record of a call. */
 interface Entry {
   record: NamedRecord;
   /** Whether the caller repeats the send with the same `sendId`, and so must hold its revision. */
   readonly isRepeatable: boolean;
-  outcome?: Sent | ApiError;
+  outcome?: SentJob | ApiError;
 }
 
-export interface NamedSendsDeps extends RecordIdsDeps, RetryDeps, NamePlanDeps {
+export interface NamedJobSendsDeps extends RecordIdsDeps, RetryDeps, NamedSendPlanDeps {
   readonly topicQueues: TopicQueues;
 }
 
-export class NamedSends {
-  readonly #deps: NamedSendsDeps;
+export class NamedJobSends {
+  readonly #deps: NamedJobSendsDeps;
 
-  constructor(deps: NamedSendsDeps) {
+  constructor(deps: NamedJobSendsDeps) {
     this.#deps = deps;
   }
 
   /** Returns an outcome for each record. Rejects if the caller should repeat the whole call, or if that is invalid. */
-  async send(caller: Caller, request: NamedSend): Promise<NamedOutcome[]> {
+  async send(caller: Caller, request: NamedSend): Promise<NamedSendOutcome[]> {
     const { access, random } = this.#deps;
     access.check(caller, 'produce', 'topic', request.topic);
     if (request.records.every(({ jobId, replaceIn }) => jobId === '' && replaceIn === ''))
       return this.#write(caller, request, request.records);
-    checkIds(request.records.map((record) => ({ ...record, id: record.jobId || record.id })));
+    checkRecordIds(request.records.map((record) => ({ ...record, id: record.jobId || record.id })));
     const topic = await this.#writable(request);
     const entries = request.records.map((record): Entry => {
       const sendId = record.sendId || Math.floor(random.float() * Number.MAX_SAFE_INTEGER);
@@ -130,16 +139,19 @@ export class NamedSends {
     const asking: Entry[] = [];
     for (const [entry, { seen, step }] of decisions) {
       if (step === 'repeat')
-        entry.outcome = { receipt: defined(jobOf(seen), 'the job of a name'), isRepeat: true };
+        entry.outcome = {
+          receipt: defined(latestWrittenJob(seen), 'the job of a name'),
+          isRepeat: true,
+        };
       if (step !== 'ask') continue;
-      entry.record = { ...entry.record, revision: revisionOf(seen) };
+      entry.record = { ...entry.record, revision: jobNameRevision(seen) };
       asking.push(entry);
     }
     // Nothing is written meanwhile, so that the records of a key stay in order.
     if (asking.length > 0) return asking.some((one) => one.isRepeatable) ? 'ask' : undefined;
     const writes = entries.filter(isOpen).map((entry) => {
       const decided = decisions.get(entry);
-      return { entry, plan: decided && new NamePlan(decided, entry.record, this.#deps) };
+      return { entry, plan: decided && new NamedSendPlan(decided, entry.record, this.#deps) };
     });
     const records = writes.map(({ entry: { record }, plan }) =>
       plan === undefined ? record : withName(record, plan),
@@ -147,7 +159,7 @@ export class NamedSends {
     const outcomes = records.length === 0 ? [] : await this.#write(caller, request, records);
     for (const [at, { entry, plan }] of writes.entries()) {
       const outcome = defined(outcomes[at], 'an outcome');
-      if (plan?.isOvertaken === true) continue;
+      if (plan?.isSuperseded === true) continue;
       if (plan === undefined) entry.outcome = outcome;
       else if (outcome instanceof ApiError)
         entry.outcome = new ApiError(outcome.code, outcome.message.replace(/^id /, 'jobId '));
@@ -160,7 +172,7 @@ export class NamedSends {
     topic: LiveTopic,
     entries: readonly Entry[],
     timeoutMs: number | undefined,
-  ): Promise<Map<Entry, Decided>> {
+  ): Promise<Map<Entry, NamedSendDecision>> {
     const { names, topicQueues } = this.#deps;
     const found = await Promise.all(
       entries
@@ -168,10 +180,10 @@ export class NamedSends {
         .map(async (entry) => {
           const at = names.keyOf(topic, entry.record.jobId);
           const seen = await names.settled(at, entry.record.sendId, timeoutMs);
-          const name = unlessCutOff(topic, seen);
-          const step = stepOf(name, entry.record, name?.isCancelled === true);
-          const ifCancelled = stepOf(name, entry.record, true);
-          const job = step === ifCancelled ? undefined : jobOf(name);
+          const name = unlessLostInFailover(topic, seen);
+          const step = nextNamedSendStep(name, entry.record, name?.isCancelled === true);
+          const ifCancelled = nextNamedSendStep(name, entry.record, true);
+          const job = step === ifCancelled ? undefined : latestWrittenJob(name);
           return { entry, at, seen, step, ifCancelled, job };
         }),
     );
@@ -192,9 +204,9 @@ export class NamedSends {
     caller: Caller,
     request: NamedSend,
     records: readonly RecordWithId[],
-  ): Promise<(Sent | ApiError)[]> {
+  ): Promise<(SentJob | ApiError)[]> {
     const { names, topicQueues, image } = this.#deps;
-    const outcomes = await sendOnce(this.#deps, caller, { ...request, records });
+    const outcomes = await sendDeduplicated(this.#deps, caller, { ...request, records });
     const repeats = outcomes.flatMap((one, at) =>
       one instanceof ApiError || !one.isRepeat || records[at]?.store ? [] : one.receipt,
     );
@@ -234,7 +246,7 @@ function leadersOf(entries: readonly Entry[]): number[] {
   return entries.map((_, at) => leaderOf(at));
 }
 
-function withName(record: NamedRecord, store: NamePlan): RecordWithId {
+function withName(record: NamedRecord, store: NamedSendPlan): RecordWithId {
   const { jobId, headers = [] } = record;
   const own = headers.filter(({ key }) => key !== JOB_ID_HEADER && key !== CONTENDER_HEADER);
   const name = { key: JOB_ID_HEADER, value: utf8Encode(jobId) };

@@ -15,11 +15,11 @@ import type { ShareCalls } from '@relevo/coordination/shares/share-calls';
 import { SHARE_STATE_TOPIC, groupPartition } from '@relevo/domain/groups-topic';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
 import type { LogQuery, PartitionIo } from '@relevo/replicas/partition-io';
-import { EXTENSION_MAX_MS } from './permits.ts';
+import { PERMIT_EXTENSION_MAX_MS } from './permits.ts';
 
 const ASSUMED_WAIT_MAX_MS = 1_000;
 
-export interface IssuerDeps {
+export interface PermitIssuerDeps {
   readonly clock: Clock;
   readonly image: () => ClusterImage;
   readonly partitions: PartitionIo;
@@ -41,10 +41,10 @@ interface LimitedQueue {
 
 export class PermitIssuer {
   readonly stop: () => void;
-  readonly #deps: IssuerDeps;
+  readonly #deps: PermitIssuerDeps;
   readonly #terms = new Map<number, Term>();
 
-  constructor(deps: IssuerDeps) {
+  constructor(deps: PermitIssuerDeps) {
     this.#deps = deps;
     this.stop = deps.partitions.watch({
       led: ({ topic, number }) => {
@@ -105,7 +105,7 @@ export class PermitIssuer {
     const storedMs = waitMs > 0 ? Math.max(assumedMs, nowMs + waitMs) : assumedMs;
     // A wait that is too long for this limit was stored before the limit was raised.
     const emptyMs =
-      waitMs > gapMs + EXTENSION_MAX_MS ? Math.max(nowMs, leaseEndMs) : storedMs - gapMs;
+      waitMs > gapMs + PERMIT_EXTENSION_MAX_MS ? Math.max(nowMs, leaseEndMs) : storedMs - gapMs;
     term.queues.set(group, { bucket: new PermitBucket(term.leaderEpoch, emptyMs), storedMs });
   }
 

@@ -6,11 +6,11 @@ import type { OffsetRange } from '@relevo/coordination/shares/share-types';
  * A job must be sent within this time after the poll for its permit. Otherwise jobs that wait
  * behind a stalled write or in a frozen broker would all start together.
  */
-export const PERMIT_LIFE_MS = 700;
-/** The most time that a slow broker can ask for on top of `PERMIT_LIFE_MS`. */
-export const EXTENSION_MAX_MS = 10_000;
+export const PERMIT_TTL_MS = 700;
+/** The most time that a slow broker can ask for on top of `PERMIT_TTL_MS`. */
+export const PERMIT_EXTENSION_MAX_MS = 10_000;
 
-export class Permits {
+export class PermitGrant {
   readonly id: string;
   readonly polledMs: number;
   readonly extensionMs: number;
@@ -28,17 +28,17 @@ export class Permits {
   }
 
   get expiresMs(): number {
-    return this.polledMs + PERMIT_LIFE_MS + this.extensionMs;
+    return this.polledMs + PERMIT_TTL_MS + this.extensionMs;
   }
 
   use(share: { permittedMs: number }, locked: readonly OffsetRange[]): void {
-    this.unused -= jobsIn(locked);
+    this.unused -= countJobs(locked);
     share.permittedMs = this.polledMs;
   }
 
   /** Notes which of the `locked` jobs were `sent`. The permits of the others are unused again. */
   settle(share: object, locked: readonly OffsetRange[], sent: readonly OffsetRange[]): void {
-    this.unused += jobsIn(locked) - jobsIn(sent);
+    this.unused += countJobs(locked) - countJobs(sent);
     const offsets = this.#sent.get(share) ?? new Set();
     for (const offset of sent.flatMap(offsetsOf)) offsets.add(offset);
     this.#sent.set(share, offsets);
@@ -50,5 +50,5 @@ export class Permits {
   }
 }
 
-export const jobsIn = (ranges: readonly OffsetRange[]): number =>
+export const countJobs = (ranges: readonly OffsetRange[]): number =>
   ranges.reduce((sum, range) => sum + sizeOf(range), 0);

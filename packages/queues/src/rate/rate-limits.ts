@@ -2,42 +2,43 @@
 import type { BrokerId } from '@relevo/base/ids';
 import type { Route } from '@relevo/base/ports';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
-import { permitsRoute, pollPermits } from '@relevo/node/peers/permit-calls';
+import { ratePermitsRoute, pollRatePermits } from '@relevo/node/peers/permit-calls';
 import { PermitIssuer } from './permit-issuer.ts';
-import type { IssuerDeps } from './permit-issuer.ts';
-import { Throttle } from './throttle.ts';
-import type { ThrottleDeps } from './throttle.ts';
+import type { PermitIssuerDeps } from './permit-issuer.ts';
+import { QueueThrottle } from './throttle.ts';
+import type { QueueThrottleDeps } from './throttle.ts';
 
-interface RateLimitsDeps extends IssuerDeps, Omit<ThrottleDeps, 'poll'> {
+interface QueueRateLimitsDeps extends PermitIssuerDeps, Omit<QueueThrottleDeps, 'poll'> {
   readonly brokerCalls: BrokerCalls;
 }
 
-export class RateLimits {
+export class QueueRateLimits {
   readonly #issuer: PermitIssuer;
-  readonly #deps: ThrottleDeps;
-  readonly #throttles = new Map<string, Throttle>();
+  readonly #deps: QueueThrottleDeps;
+  readonly #throttles = new Map<string, QueueThrottle>();
 
-  constructor(broker: BrokerId, deps: RateLimitsDeps) {
+  constructor(broker: BrokerId, deps: QueueRateLimitsDeps) {
     this.#issuer = new PermitIssuer(deps);
-    const poll: ThrottleDeps['poll'] = async (fields) => {
+    const poll: QueueThrottleDeps['poll'] = async (fields) => {
       const request = { ...fields, broker };
       const { brokerId } = await deps.coordinators.locate(request.group);
       if (brokerId === broker) return this.#issuer.take(request);
-      return pollPermits(deps.brokerCalls, brokerId, request);
+      return pollRatePermits(deps.brokerCalls, brokerId, request);
     };
     this.#deps = { ...deps, poll };
   }
 
   /** Returns the queue's throttle on this broker, or undefined if the queue has no rate limit. */
-  throttleOf(group: string): Throttle | undefined {
+  throttleOf(group: string): QueueThrottle | undefined {
     if (this.#deps.settingsOf(group).rateLimitMax === 0) return undefined;
     const all = this.#throttles;
-    if (!all.has(group)) all.set(group, new Throttle(group, this.#deps, () => all.delete(group)));
+    if (!all.has(group))
+      all.set(group, new QueueThrottle(group, this.#deps, () => all.delete(group)));
     return all.get(group);
   }
 
   routes(): Route[] {
-    return [permitsRoute((poll) => this.#issuer.take(poll))];
+    return [ratePermitsRoute((poll) => this.#issuer.take(poll))];
   }
 
   imageChanged(): void {

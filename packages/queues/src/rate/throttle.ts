@@ -11,7 +11,7 @@ import { POLL_MIN_MS, capacityOf } from '@relevo/coordination/shares/permit-buck
 import type { PermitAnswer, PermitPoll } from '@relevo/coordination/shares/permit-bucket';
 import type { Acknowledgement } from '@relevo/coordination/shares/share-types';
 import type { AcquireRequest } from '@relevo/node/peers/calls/queues';
-import { EXTENSION_MAX_MS, PERMIT_LIFE_MS, Permits } from './permits.ts';
+import { PERMIT_EXTENSION_MAX_MS, PERMIT_TTL_MS, PermitGrant } from './permits.ts';
 
 const RETRY_MS = 50;
 /** A throttle without requests is dropped after this time. Until then, unused permits can be given back. */
@@ -21,7 +21,7 @@ const EXTENSION_STEP_MS = 250;
 /** One warning is logged for this many consecutive polls that fail. */
 const FAILURES_PER_WARNING = 100;
 
-export interface ThrottleDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
+export interface QueueThrottleDeps extends Pick<Ports, 'clock' | 'timers' | 'logger'> {
   readonly settingsOf: (group: string) => ShareSettings;
   readonly poll: (request: Omit<PermitPoll, 'broker'>) => Promise<PermitAnswer>;
 }
@@ -38,15 +38,15 @@ interface Applicant {
   /** The share partitions that the request waits for; none once it is answered. */
   readonly shares: readonly ThrottledShare[];
   /** Called after each poll, also if no permits are left. */
-  attempt(permits: Permits): void;
+  attempt(permits: PermitGrant): void;
 }
 
-export class Throttle {
+export class QueueThrottle {
   readonly #group: string;
-  readonly #deps: ThrottleDeps;
+  readonly #deps: QueueThrottleDeps;
   readonly #onIdle: () => void;
-  readonly #applicants = new Set<Applicant>();
-  #newest = new Permits();
+  readonly #waitingRequests = new Set<Applicant>();
+  #newest = new PermitGrant();
   /** How much longer than usual this broker asks its permits to last. */
   #extensionMs = 0;
   /** How long the last two polls took. The shorter one counts, so that a single stall is ignored. */
@@ -55,11 +55,11 @@ export class Throttle {
   #timer: TimerHandle | undefined;
   #earliestPollMs = -Infinity;
   /** Whether the coordinator's view of this broker's demand is outdated. */
-  #hasNews = false;
+  #hasDemandChanged = false;
   #failures = 0;
   #isStopped = false;
 
-  constructor(group: string, deps: ThrottleDeps, onIdle: () => void) {
+  constructor(group: string, deps: QueueThrottleDeps, onIdle: () => void) {
     this.#group = group;
     this.#deps = deps;
     this.#onIdle = onIdle;
@@ -68,9 +68,9 @@ export class Throttle {
 
   /** Makes a request wait for permits. Returns false if there are no jobs for it anyway. */
   enter(applicant: Applicant): boolean {
-    if (this.#applicants.has(applicant)) return true;
+    if (this.#waitingRequests.has(applicant)) return true;
     if (sharesWithJobs(applicant).length === 0) return false;
-    this.#applicants.add(applicant);
+    this.#waitingRequests.add(applicant);
     this.#pollSoon();
     return true;
   }
@@ -82,15 +82,15 @@ export class Throttle {
   }
 
   /** Adapts the life of the next permits to how long these have taken. Call it when their jobs are sent, or are too late. */
-  settled({ polledMs, expiresMs, extensionMs }: Permits): void {
+  settled({ polledMs, expiresMs, extensionMs }: PermitGrant): void {
     const { clock, logger } = this.#deps;
     const tookMs = Math.ceil(clock.monotonicMs() - polledMs);
     if (clock.monotonicMs() > expiresMs) {
       const longerMs = Math.max(this.#extensionMs, 2 * extensionMs + EXTENSION_STEP_MS);
-      this.#extensionMs = Math.min(EXTENSION_MAX_MS, longerMs);
+      this.#extensionMs = Math.min(PERMIT_EXTENSION_MAX_MS, longerMs);
       const event = 'a queue runs below its rate limit, because its permits or writes are slow';
       if (extensionMs > 0) logger.warn(event, { group: this.#group, tookMs });
-    } else this.#extensionMs = tookMs > PERMIT_LIFE_MS ? Math.min(this.#extensionMs, tookMs) : 0;
+    } else this.#extensionMs = tookMs > PERMIT_TTL_MS ? Math.min(this.#extensionMs, tookMs) : 0;
     if (this.#newest.unused > 0) this.#pollSoon();
   }
 
@@ -100,8 +100,8 @@ export class Throttle {
   }
 
   #pollSoon(): void {
-    if (this.#hasNews) return;
-    this.#hasNews = true;
+    if (this.#hasDemandChanged) return;
+    this.#hasDemandChanged = true;
     if (this.#timer === undefined) return;
     this.#after(this.#earliestPollMs - this.#deps.clock.monotonicMs(), () => void this.#poll());
   }
@@ -109,8 +109,8 @@ export class Throttle {
   async #poll(): Promise<void> {
     const { clock, poll } = this.#deps;
     this.#timer = undefined;
-    this.#hasNews = false;
-    const line = this.#line();
+    this.#hasDemandChanged = false;
+    const line = this.#sortWaiting();
     this.#newest.returned += this.#newest.unused;
     this.#newest.unused = 0;
     const polledMs = clock.monotonicMs();
@@ -124,25 +124,26 @@ export class Throttle {
     };
     const { id, count, waitMs } = await poll(request).then(this.#answered, this.#failed);
     this.#roundTripsMs = [this.#roundTripsMs[1], Math.ceil(clock.monotonicMs() - polledMs)];
-    const permits = new Permits(id, count, polledMs, request.extensionMs);
+    const permits = new PermitGrant(id, count, polledMs, request.extensionMs);
     if (count > 0) this.#newest = permits;
     // A request that has arrived during the poll may use its permits, but is not turned away by it.
-    for (const each of count > 0 ? this.#line() : []) if (permits.unused > 0) each.attempt(permits);
+    for (const each of count > 0 ? this.#sortWaiting() : [])
+      if (permits.unused > 0) each.attempt(permits);
     for (const each of line) each.attempt(permits);
     const pauseMs = Math.min(waitMs, POLL_MIN_MS);
     this.#earliestPollMs = clock.monotonicMs() + pauseMs;
-    if (this.#hasNews) this.#after(pauseMs, () => void this.#poll());
+    if (this.#hasDemandChanged) this.#after(pauseMs, () => void this.#poll());
     else if (line.length === 0) this.#after(IDLE_MS, this.#onIdle);
     else this.#after(count > 0 ? POLL_MIN_MS : waitMs, () => void this.#poll());
   }
 
   /** Drops the requests without jobs, and sorts the others: by priority, then by whose partitions have waited longest. */
-  #line(): Applicant[] {
-    const places = [...this.#applicants].flatMap((applicant) => {
+  #sortWaiting(): Applicant[] {
+    const places = [...this.#waitingRequests].flatMap((applicant) => {
       const sinceMs = Math.min(...sharesWithJobs(applicant).map((share) => share.permittedMs));
       if (sinceMs < Infinity) return { applicant, sinceMs, rank: applicant.request.rank ?? 0 };
-      this.#applicants.delete(applicant);
-      applicant.attempt(new Permits());
+      this.#waitingRequests.delete(applicant);
+      applicant.attempt(new PermitGrant());
       return [];
     });
     places.sort((a, b) => a.rank - b.rank || a.sinceMs - b.sinceMs);

@@ -2,35 +2,36 @@
 import { brokerId, uuid } from '@relevo/base/ids';
 import { JOBS_LEVEL } from '@relevo/controller/cluster/features';
 import { userEpoch } from '@relevo/controller/parts/deleted-users';
-import { checkAllowed, refusalByState } from '@relevo/controller/topics/topic-state';
+import { checkAllowed, topicStateError } from '@relevo/controller/topics/topic-state';
 import type { ScheduleCalls } from '@relevo/coordination/schedules/schedule-calls';
 import { ScheduleShard } from '@relevo/coordination/schedules/schedule-shard';
 import type { ScheduleShardDeps } from '@relevo/coordination/schedules/schedule-shard';
 import type { NextTime } from '@relevo/coordination/schedules/stored-schedule';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
-import type { Component } from '@relevo/node/component';
+import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { Coordinators } from '@relevo/node/coordinators/coordinators';
 import type { CoordinatorsDeps } from '@relevo/node/coordinators/coordinators';
-import { schedulePeers } from '@relevo/node/coordinators/schedule-peers';
+import { scheduleCoordinatorCalls } from '@relevo/node/coordinators/schedule-peers';
 import { localShardCall } from '@relevo/node/peers/calls/local-shard-call';
-import { ownerMayWrite } from '@relevo/services/core/owners';
-import { Schedules } from './schedules.ts';
-import type { SchedulesDeps } from './schedules.ts';
-import { TickWriter } from './tick-writer.ts';
-import type { TickWriterDeps } from './tick-writer.ts';
-import { nextTime } from './timing.ts';
+import { deadLetterOwnerMayWrite } from '@relevo/services/core/owners';
+import { ScheduleService } from './schedules.ts';
+import type { ScheduleServiceDeps } from './schedules.ts';
+import { ScheduleTickWriter } from './tick-writer.ts';
+import type { ScheduleTickWriterDeps } from './tick-writer.ts';
+import { nextScheduledTime } from './timing.ts';
 
-type Deps = CoordinatorsDeps & Omit<SchedulesDeps & TickWriterDeps, 'coordinator' | 'peers'>;
+type Deps = CoordinatorsDeps &
+  Omit<ScheduleServiceDeps & ScheduleTickWriterDeps, 'coordinator' | 'peers'>;
 
 export function createSchedules(
   config: NodeConfig,
   deps: Deps,
-): { readonly schedules: Schedules; readonly component: Component } {
+): { readonly schedules: ScheduleService; readonly component: NodeComponent } {
   const replicationSetting = 'offsets.topic.replication.factor';
   const rules = rulesOf(deps);
   let shard: ScheduleShard | undefined;
-  const coordinator: TickWriterDeps['coordinator'] = new Coordinators(deps, {
+  const coordinator: ScheduleTickWriterDeps['coordinator'] = new Coordinators(deps, {
     call: localShardCall<ScheduleCalls>(SCHEDULES_TOPIC),
     brokerId: brokerId(config['node.id']),
     level: JOBS_LEVEL,
@@ -46,8 +47,8 @@ export function createSchedules(
       else void writer.writeDue(id);
     },
   });
-  const writer = new TickWriter({ ...deps, coordinator });
-  const peers = schedulePeers(coordinator, deps.brokerCalls);
+  const writer = new ScheduleTickWriter({ ...deps, coordinator });
+  const peers = scheduleCoordinatorCalls(coordinator, deps.brokerCalls);
   const countFailing = (): number =>
     (shard?.list() ?? []).filter((one) => one.problem && !rules.topicProblem(one.topicId)).length;
   deps.metrics.measure(
@@ -56,24 +57,24 @@ export function createSchedules(
     () => [{ labels: {}, value: countFailing() }],
   );
   return {
-    schedules: new Schedules({ ...deps, coordinator, peers }),
+    schedules: new ScheduleService({ ...deps, coordinator, peers }),
     component: { name: 'schedules', routes: peers.routes, stop: () => coordinator.stop() },
   };
 }
 
 const rulesOf = ({ image, access }: Deps): ScheduleShardDeps => ({
-  nextTime: rememberingLast(nextTime),
+  nextTime: rememberingLast(nextScheduledTime),
   isStored: (topicId) => image().storedTopics.has(uuid(topicId)),
   checkChangeable: (topicId) => checkAllowed(image(), topicId, 'append', 'change its schedules'),
   topicProblem: (topicId) =>
     image().topicsById.has(uuid(topicId))
-      ? refusalByState(image(), topicId, 'append', 'run its schedules here')?.message
+      ? topicStateError(image(), topicId, 'append', 'run its schedules here')?.message
       : 'its topic is deleted: restore the topic, or remove the schedule',
   ownerProblem({ topicId, owner }) {
     const topic = image().topicsById.get(uuid(topicId))?.name ?? '';
     if (userEpoch(image(), owner.user) > owner.epoch)
       return `its owner "${owner.user}" was deleted: declare the schedule again`;
-    return ownerMayWrite(access, owner, topic)
+    return deadLetterOwnerMayWrite(access, owner, topic)
       ? undefined
       : `its owner "${owner.user}" lacks the right "write" on topic "${topic}": grant it, or declare the schedule again with a login that has it`;
   },

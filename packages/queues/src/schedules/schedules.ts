@@ -6,20 +6,20 @@ import { JOBS_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluste
 import { userEpoch } from '@relevo/controller/parts/deleted-users';
 import { lastNameOf } from '@relevo/controller/metadata/topic-image';
 import { mayManage } from '@relevo/coordination/schedules/schedule-calls';
-import type { Manager } from '@relevo/coordination/schedules/schedule-calls';
+import type { ScheduleCaller } from '@relevo/coordination/schedules/schedule-calls';
 import { CATCH_UPS } from '@relevo/domain/schedules';
 import type { Schedule, Timing } from '@relevo/domain/schedules';
-import type { SchedulePeers } from '@relevo/node/coordinators/schedule-peers';
-import type { Access } from '@relevo/services/core/access';
-import { actorOf } from '@relevo/services/core/caller';
+import type { ScheduleCoordinatorCalls } from '@relevo/node/coordinators/schedule-peers';
+import type { AccessControl } from '@relevo/services/core/access';
+import { auditActorOf } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
 import { withRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
-import { portionsOf } from '@relevo/services/relay/portions';
+import { splitIntoBatches } from '@relevo/services/relay/portions';
 import type { PlainRecord } from '@relevo/services/relay/records';
-import { storedRecord, tickRecord } from './tick-record.ts';
-import type { TickWriterDeps } from './tick-writer.ts';
-import { checkedTiming } from './timing.ts';
+import { storedScheduleRecord, scheduleTickRecord } from './tick-record.ts';
+import type { ScheduleTickWriterDeps } from './tick-writer.ts';
+import { validateScheduleTiming } from './timing.ts';
 
 /** A name begins with no dot or dash, so that it can be a part of a URL and an argument of a command. */
 const NAME = /^\w[\w.:-]{0,199}$/;
@@ -30,16 +30,16 @@ interface NewSchedule extends Named, Timing, Pick<PlainRecord, 'key' | 'value' |
   readonly catchUp?: string | undefined;
 }
 
-export interface SchedulesDeps
-  extends RetryDeps, Pick<TickWriterDeps, 'image' | 'freshness' | 'relay' | 'coordinator'> {
-  readonly access: Access;
-  readonly peers: SchedulePeers;
+export interface ScheduleServiceDeps
+  extends RetryDeps, Pick<ScheduleTickWriterDeps, 'image' | 'freshness' | 'relay' | 'coordinator'> {
+  readonly access: AccessControl;
+  readonly peers: ScheduleCoordinatorCalls;
 }
 
-export class Schedules {
-  readonly #deps: SchedulesDeps;
+export class ScheduleService {
+  readonly #deps: ScheduleServiceDeps;
 
-  constructor(deps: SchedulesDeps) {
+  constructor(deps: ScheduleServiceDeps) {
     this.#deps = deps;
   }
 
@@ -55,7 +55,7 @@ export class Schedules {
     const catchUp = CATCH_UPS.find((one) => one === (wanted.catchUp ?? 'latest'));
     if (catchUp === undefined)
       throw new ApiError('INVALID_REQUEST', `catchUp must be one of ${CATCH_UPS.join(', ')}`);
-    const [timing, record] = [checkedTiming(wanted), storedRecord(wanted)];
+    const [timing, record] = [validateScheduleTiming(wanted), storedScheduleRecord(wanted)];
     await freshness.untilCurrent();
     if (levelOf(image().features, METADATA_VERSION) < JOBS_LEVEL) {
       const message = `schedules need ${METADATA_VERSION} ${JOBS_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
@@ -68,8 +68,8 @@ export class Schedules {
         `only brokers write to the internal topic "${topic.name}"`,
       );
     // Check the record's size and schema now, so that the caller need not wait for a tick to fail.
-    const records = [tickRecord(record, name, clock.wallMs())];
-    portionsOf(topic.name, records, relay.producer.layoutOf(topic));
+    const records = [scheduleTickRecord(record, name, clock.wallMs())];
+    splitIntoBatches(topic.name, records, relay.producer.layoutOf(topic));
     const refusal = await relay.payloadChecks.refusalOf(caller, topic, records);
     if (refusal !== undefined) throw refusal;
     const declaration = { topicId: topic.id, name, timing, catchUp, record };
@@ -129,9 +129,9 @@ export class Schedules {
     return this.#deps.coordinator.topic !== undefined;
   }
 
-  #managerOf(caller: Caller, topic: string): Manager {
+  #managerOf(caller: Caller, topic: string): ScheduleCaller {
     const { access, image } = this.#deps;
-    const actor = actorOf(caller);
+    const actor = auditActorOf(caller);
     return {
       owner: { ...actor, epoch: userEpoch(image(), actor.user) },
       mayDeleteTopic: access.allows(caller, 'deleteTopic', 'topic', topic),

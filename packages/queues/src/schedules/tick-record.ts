@@ -3,7 +3,7 @@ import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { TICK_HEADERS } from '@relevo/domain/schedules';
 import type { PlainRecord } from '@relevo/services/relay/records';
-import { base64, fromBase64 } from '@relevo/services/security/passwords';
+import { toBase64, fromBase64 } from '@relevo/services/security/passwords';
 
 const RECORD_BYTES_MAX = 16 * 1024;
 const HEADERS_MAX = 100;
@@ -15,7 +15,7 @@ interface Stored {
 }
 
 /** Returns the stored form of a schedule's record. Throws an ApiError if it is too large or has a reserved header. */
-export function storedRecord({ key, value, headers = [] }: PlainRecord): string {
+export function storedScheduleRecord({ key, value, headers = [] }: PlainRecord): string {
   const parts = [key, value, ...headers.flatMap((one) => [utf8Encode(one.key), one.value])];
   const bytes = parts.reduce((sum, part) => sum + (part?.length ?? 0), 0);
   if (bytes > RECORD_BYTES_MAX || headers.length > HEADERS_MAX) {
@@ -29,14 +29,18 @@ export function storedRecord({ key, value, headers = [] }: PlainRecord): string 
       `the cluster sets the header ${reserved.key}: leave it out`,
     );
   return JSON.stringify({
-    key: key && base64(key),
-    value: value && base64(value),
-    headers: headers.map((one) => ({ key: one.key, value: one.value && base64(one.value) })),
+    key: key && toBase64(key),
+    value: value && toBase64(value),
+    headers: headers.map((one) => ({ key: one.key, value: one.value && toBase64(one.value) })),
   });
 }
 
-export function tickRecord(stored: string, schedule: string, plannedMs: number): PlainRecord {
-  // The cast is safe, because `storedRecord` has made the text.
+export function scheduleTickRecord(
+  stored: string,
+  schedule: string,
+  plannedMs: number,
+): PlainRecord {
+  // The cast is safe, because `storedScheduleRecord` has made the text.
   const { key, value, headers } = JSON.parse(stored) as Stored;
   return {
     key: bytesOf(key),
@@ -49,7 +53,7 @@ export function tickRecord(stored: string, schedule: string, plannedMs: number):
   };
 }
 
-export function isTick(
+export function isScheduleTick(
   { headers = [] }: PlainRecord,
   schedule: string,
   plannedMs: number,

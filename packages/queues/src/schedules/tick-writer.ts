@@ -28,17 +28,17 @@ import type {
   PendingTick,
   ScheduleId,
 } from '@relevo/coordination/schedules/stored-schedule';
-import { WAITS_FOR_CLOCK } from '@relevo/domain/schedules';
-import { EARLIEST, LATEST } from '@relevo/groups/log-offsets';
-import type { LogOffsets } from '@relevo/groups/log-offsets';
+import { WAITS_FOR_CLOCK_PROBLEM } from '@relevo/domain/schedules';
+import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '@relevo/groups/log-offsets';
+import type { LogOffsetLookup } from '@relevo/groups/log-offsets';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import { partitionForKey } from '@relevo/record/murmur2';
-import { CLUSTER } from '@relevo/services/core/access';
-import { callerFor } from '@relevo/services/core/caller';
-import type { KeyedSends, PlanStore } from '@relevo/services/relay/keyed-sends';
+import { INTERNAL_CALLER } from '@relevo/services/core/access';
+import { callerFromIdentity } from '@relevo/services/core/caller';
+import type { IdempotentSends, SendPlanStore } from '@relevo/services/relay/keyed-sends';
 import type { Relay } from '@relevo/services/relay/relay';
-import { isTick, tickRecord } from './tick-record.ts';
+import { isScheduleTick, scheduleTickRecord } from './tick-record.ts';
 
 /**
  * How many ticks are written at once, and so can share calls and fsyncs. One topic gets only an
@@ -49,24 +49,24 @@ const [WRITES_MAX, WRITES_PER_TOPIC_MAX] = [1024, 128];
 const [RETRY_MS, REFUSED_RETRY_MS] = [500, 5_000];
 const PROBLEM_LENGTH_MAX = 500;
 
-export interface TickWriterDeps extends Pick<Ports, 'clock' | 'logger' | 'metrics'> {
+export interface ScheduleTickWriterDeps extends Pick<Ports, 'clock' | 'logger' | 'metrics'> {
   readonly image: () => ClusterImage;
   readonly freshness: MetadataFreshness;
   readonly relay: Relay;
-  readonly keyedSends: KeyedSends;
-  readonly offsets: LogOffsets;
+  readonly keyedSends: IdempotentSends;
+  readonly offsets: LogOffsetLookup;
   readonly coordinator: Coordinators<ScheduleCalls, ScheduleNotice>;
 }
 
-export class TickWriter {
-  readonly #deps: TickWriterDeps;
+export class ScheduleTickWriter {
+  readonly #deps: ScheduleTickWriterDeps;
   readonly #written: Counter;
   readonly #missed: Counter;
   readonly #slots = new Semaphore(WRITES_MAX);
   /** For each topic that has ticks to write, by id: its slots, and the names of those schedules. */
   readonly #busy = new Map<string, { readonly slots: Semaphore; readonly names: Set<string> }>();
 
-  constructor(deps: TickWriterDeps) {
+  constructor(deps: ScheduleTickWriterDeps) {
     this.#deps = deps;
     this.#written = deps.metrics.counter(
       'relevo_schedule_ticks_total',
@@ -104,7 +104,7 @@ export class TickWriter {
       topic: image().topicsById.get(uuid(topicId))?.name,
       schedule: name,
       waitMs: Math.round(untilMs - clock.wallMs()),
-      why: WAITS_FOR_CLOCK,
+      why: WAITS_FOR_CLOCK_PROBLEM,
     });
   }
 
@@ -138,21 +138,21 @@ export class TickWriter {
   async #write(topic: LiveTopic, { schedule, plannedMs }: DueTick): Promise<void> {
     const { coordinator, keyedSends, offsets, clock, image } = this.#deps;
     const { topicId, name, pending } = schedule;
-    const record = tickRecord(pending?.record ?? schedule.record, name, plannedMs);
+    const record = scheduleTickRecord(pending?.record ?? schedule.record, name, plannedMs);
     const partition =
       pending?.partition ??
       partitionForKey(record.key ?? utf8Encode(name), topic.partitions.length);
     const finish = (): Promise<void> =>
       coordinator.callShard(0, 'finish', { topicId, name, plannedMs });
     this.#checkInSync(topic, partition);
-    const end = await offsets.find(topic.name, partition, LATEST);
+    const end = await offsets.find(topic.name, partition, LATEST_TIMESTAMP);
     if (pending && (await this.#isInLog(topic.name, name, pending, end))) return finish();
     // The send finds its topic by name, and a new topic may have taken that name meanwhile.
     if (image().topicsByName.get(topic.name)?.id !== topicId)
       throw new ApiError('UNKNOWN_TOPIC_ID', `topic "${topic.name}" was deleted`);
 
     let plan = pending?.plan;
-    const store: PlanStore = {
+    const store: SendPlanStore = {
       get: async () => plan ?? '',
       async swap({ value, expected }) {
         if (plan === undefined) {
@@ -163,7 +163,7 @@ export class TickWriter {
         return (plan = value);
       },
     };
-    await keyedSends.send(callerFor(schedule.owner), {
+    await keyedSends.send(callerFromIdentity(schedule.owner), {
       topic: topic.name,
       key: `${keyOf(schedule)}/${plannedMs}`,
       // The timestamp is that of this attempt, or retention could delete a late tick at once.
@@ -196,16 +196,20 @@ export class TickWriter {
 
   async #isInLog(topic: string, name: string, tick: PendingTick, end: number): Promise<boolean> {
     const { relay, offsets } = this.#deps;
-    const offset = Math.max(tick.fromOffset, await offsets.find(topic, tick.partition, EARLIEST));
+    const offset = Math.max(
+      tick.fromOffset,
+      await offsets.find(topic, tick.partition, EARLIEST_TIMESTAMP),
+    );
     if (offset >= end) return false;
     const range = { topic, partitions: [tick.partition], from: { offset, leaderEpoch: -1 } };
     return new Promise((resolve, reject) => {
       const consumer = relay.consume(
-        CLUSTER,
+        INTERNAL_CALLER,
         { ...range, upTo: 'committed', stopAtEnd: true },
         {
           records(records) {
-            if (!records.some((record) => isTick(record, name, tick.plannedMs))) return true;
+            if (!records.some((record) => isScheduleTick(record, name, tick.plannedMs)))
+              return true;
             consumer.stop();
             resolve(true);
             return false;

@@ -10,7 +10,7 @@
  * Croner's own time zones are not used, because some expressions keep it busy for seconds in a gap.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
-import { dialectWarning } from '@relevo/domain/mistaken-timing';
+import { cronDialectWarning } from '@relevo/domain/mistaken-timing';
 import type { Timing } from '@relevo/domain/schedules';
 import { CronDate, CronPattern } from 'croner';
 
@@ -30,7 +30,7 @@ const GAPS_MAX = 30;
 const formats = new Map<string, Intl.DateTimeFormat>();
 
 /** Returns the timing in its stored form. Throws an ApiError that names what is wrong with it. */
-export function checkedTiming({ everyMs, cron, timeZone }: Timing): Timing {
+export function validateScheduleTiming({ everyMs, cron, timeZone }: Timing): Timing {
   if (everyMs !== undefined && cron === undefined && timeZone === undefined) {
     if (everyMs >= EVERY_MIN_MS && everyMs <= EVERY_MAX_MS) return { everyMs };
     throw invalid(`everyMs is ${everyMs}: use ${EVERY_MIN_MS} to ${EVERY_MAX_MS} (366 days)`);
@@ -40,11 +40,11 @@ export function checkedTiming({ everyMs, cron, timeZone }: Timing): Timing {
   if (cron.length > CRON_LENGTH_MAX)
     throw invalid(`cron ${quoted(cron)} is longer than ${CRON_LENGTH_MAX} characters`);
   const timing = { cron: cron.trim().replaceAll(/\s+/g, ' '), timeZone: timeZone ?? 'UTC' };
-  if (nextTime(timing, LAST_CYCLE_MS) < NEVER_MS) return timing;
+  if (nextScheduledTime(timing, LAST_CYCLE_MS) < NEVER_MS) return timing;
   throw invalid(`cron ${quoted(cron)} never fires in the time zone ${timing.timeZone}`);
 }
 
-export function nextTime(
+export function nextScheduledTime(
   { everyMs, cron = '', timeZone = 'UTC' }: Timing,
   afterMs: number,
 ): number {
@@ -132,7 +132,7 @@ function parse(cron: string): CronPattern {
     } as const;
     return new CronPattern(cron, undefined, options);
   } catch (error) {
-    const reasons = [messageOf(error).replace('CronPattern: ', ''), dialectWarning(cron) ?? []];
+    const reasons = [messageOf(error).replace('CronPattern: ', ''), cronDialectWarning(cron) ?? []];
     throw invalid(`cron ${quoted(cron)} is not valid: ${reasons.flat().join('; ')}`);
   }
 }

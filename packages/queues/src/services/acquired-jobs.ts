@@ -8,16 +8,16 @@ import { BatchError } from '@relevo/record/batch-error';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import { openRecords } from '@relevo/record/records';
+import { openRecordCursor } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
-import { receiveAdvice } from '@relevo/services/core/request-limits';
-import { sizeOf } from '@relevo/services/relay/consumed-messages';
-import { plainRecord } from '@relevo/services/relay/decoded-batches';
-import { JOBS_BYTES_AIM } from './queue-stream.ts';
+import { receiveLimitAdvice } from '@relevo/services/core/request-limits';
+import { maxEncodedSize } from '@relevo/services/relay/consumed-messages';
+import { recordAtCursor } from '@relevo/services/relay/decoded-batches';
+import { JOB_MESSAGE_TARGET_BYTES } from './queue-stream.ts';
 
 /** The largest job that fits into a message of this size, with room for the rest of the message. */
 const jobBytesIn = (messageBytes: number): number =>
-  Math.max(messageBytes - 2 * JOBS_BYTES_AIM, messageBytes / 2);
+  Math.max(messageBytes - 2 * JOB_MESSAGE_TARGET_BYTES, messageBytes / 2);
 const JOB_BYTES_MAX = jobBytesIn(RPC_MESSAGE_BYTES_MAX);
 
 export interface DecodedJobs {
@@ -69,19 +69,22 @@ export async function decodeJobs(
       if (bytes >= bytesMax) return stop();
       const header = readBatchHeader(batches, at);
       if (header.nextOffset <= next) continue;
-      const cursor = await openRecords(batches, at, codecs, DECOMPRESSED_BYTES_MAX);
+      const cursor = await openRecordCursor(batches, at, codecs, DECOMPRESSED_BYTES_MAX);
       for (let range = ranges[index]; range !== undefined && cursor.next(); range = ranges[index]) {
         if (cursor.offset !== next) continue;
         if (bytes >= bytesMax) return stop();
-        const record = plainRecord(cursor, { partition, leaderEpoch: header.partitionLeaderEpoch });
-        const size = sizeOf(record);
+        const record = recordAtCursor(cursor, {
+          partition,
+          leaderEpoch: header.partitionLeaderEpoch,
+        });
+        const size = maxEncodedSize(record);
         if (size > JOB_BYTES_MAX) {
           const reason = `the job has about ${size} bytes uncompressed, but workers can get at most ${JOB_BYTES_MAX}`;
           return stop({ type: 'reject', reason });
         }
         if (size > jobBytesIn(receiveBytesMax)) {
           const job = `the job at offset ${next} of partition ${partition} has about ${size} bytes`;
-          const message = `${job}, but ${receiveAdvice(receiveBytesMax)}`;
+          const message = `${job}, but ${receiveLimitAdvice(receiveBytesMax)}`;
           return { ...stop(), tooLarge: new ApiError('MESSAGE_TOO_LARGE', message) };
         }
         bytes += size;

@@ -3,22 +3,26 @@
  * they are acquired. Jobs that do not fit are given back, so that they hold neither memory nor
  * locks, and are acquired again when there is room.
  */
-import type { AcquireOutcome, AcquireRequest, OfCaller } from '@relevo/node/peers/calls/queues';
-import type { Reservation, MemoryPool } from '@relevo/services/core/memory-pool';
-import { giveBack } from './share-source.ts';
+import type { AcquireOutcome, AcquireRequest, WithCaller } from '@relevo/node/peers/calls/queues';
+import type { MemoryReservation, MemoryPool } from '@relevo/services/core/memory-pool';
+import { releaseUndelivered } from './share-source.ts';
 import type { ShareSource } from './share-source.ts';
 
 /**
  * Acquires share-group records like `ShareIo.acquire`, but only as many as fit into the memory
  * `pool`. Their bytes are charged to `reservation`, which the caller must release.
  */
-export function acquireWithin(
+export function acquireWithinMemoryBudget(
   {
     source,
     pool,
     reservation,
-  }: { readonly source: ShareSource; readonly pool: MemoryPool; readonly reservation: Reservation },
-  request: OfCaller<AcquireRequest>,
+  }: {
+    readonly source: ShareSource;
+    readonly pool: MemoryPool;
+    readonly reservation: MemoryReservation;
+  },
+  request: WithCaller<AcquireRequest>,
   done: (outcome: AcquireOutcome) => void,
 ): () => void {
   let isCancelled = false;
@@ -41,7 +45,7 @@ export function acquireWithin(
   let cancel = acquire(request.maxWaitMs, (outcome) => {
     const bytes = bytesOf(outcome);
     if (reservation.trySet(bytes)) return done(outcome);
-    giveBack(source, request, outcome.partitions);
+    releaseUndelivered(source, request, outcome.partitions);
     void retry(bytes, outcome.lockDurationMs);
   });
   return () => {

@@ -5,10 +5,10 @@
 import { ApiError } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
 import type { CancelledJob } from '@relevo/client-core/work/leader-messages';
-import { SILENCE_MS } from '@relevo/groups/member-stream';
+import { MEMBER_STREAM_IDLE_MS } from '@relevo/groups/member-stream';
 import type { ShareMember } from '@relevo/node/peers/calls/queues';
 import type { WorkerDeps } from './queue-stream.ts';
-import { Vouching } from './vouching.ts';
+import { KeyOrderGuarantee } from './vouching.ts';
 
 /**
  * The most disconnected workers that get a timer to release their jobs. The jobs of further workers
@@ -24,13 +24,13 @@ interface Call {
   wake(lockMs: number): unknown;
 }
 
-export class Holders {
+export class LockHolders {
   readonly graceMs: number;
   readonly #deps: WorkerDeps;
   readonly #connected = new Map<string, Call>();
-  readonly #away = new Map<string, TimerHandle>();
+  readonly #disconnected = new Map<string, TimerHandle>();
   /** For each holder that is connected or may resume. */
-  readonly #vouchings = new Map<string, Vouching>();
+  readonly #keyOrderGuarantees = new Map<string, KeyOrderGuarantee>();
   /** The monotonic time when a worker first connected while this broker had a lease. */
   #firstServedMs: number | undefined;
 
@@ -39,7 +39,7 @@ export class Holders {
     this.#deps = deps;
     deps.shares.watchLocks({
       cancelled: (holder, job) => this.#connected.get(keyOf(holder))?.cancelled(job),
-      orphaned: (holder, job) => this.#vouchings.get(keyOf(holder))?.orphaned(job),
+      orphaned: (holder, job) => this.#keyOrderGuarantees.get(keyOf(holder))?.orphaned(job),
     });
   }
 
@@ -48,13 +48,14 @@ export class Holders {
    * earlier stream. Throws INVALID_RECORD_STATE if the member wants to resume, but its locks were
    * already released.
    */
-  connect(holder: ShareMember, call: Call, resumes: boolean): Vouching {
+  connect(holder: ShareMember, call: Call, resumes: boolean): KeyOrderGuarantee {
     const key = keyOf(holder);
     const earlier = this.#connected.get(key);
     if (this.#deps.partitions.hasLease()) this.#firstServedMs ??= this.#deps.clock.monotonicMs();
-    if (resumes && earlier === undefined && !this.#away.has(key)) throw this.#refusalOf(holder);
-    this.#away.get(key)?.cancel();
-    this.#away.delete(key);
+    if (resumes && earlier === undefined && !this.#disconnected.has(key))
+      throw this.#refusalOf(holder);
+    this.#disconnected.get(key)?.cancel();
+    this.#disconnected.delete(key);
     this.#connected.set(key, call);
     earlier?.fail(
       new ApiError(
@@ -62,9 +63,9 @@ export class Holders {
         `"${holder.member}" has opened another stream: use one per holder`,
       ),
     );
-    const known = resumes ? this.#vouchings.get(key) : undefined;
-    const vouching = known ?? new Vouching(holder, this.graceMs, this.#deps);
-    this.#vouchings.set(key, vouching);
+    const known = resumes ? this.#keyOrderGuarantees.get(key) : undefined;
+    const vouching = known ?? new KeyOrderGuarantee(holder, this.graceMs, this.#deps);
+    this.#keyOrderGuarantees.set(key, vouching);
     return vouching;
   }
 
@@ -76,12 +77,13 @@ export class Holders {
     const key = keyOf(holder);
     if (this.#connected.get(key) !== call) return;
     this.#connected.delete(key);
-    if (this.#away.size >= AWAY_MAX) return void this.#vouchings.delete(key);
+    if (this.#disconnected.size >= AWAY_MAX) return void this.#keyOrderGuarantees.delete(key);
     const { queueSettings, timers } = this.#deps;
     // If the worker was silent for long, the connection may have timed out although the worker is
     // only busy. Then keep its jobs locked for the full lock duration.
-    const lockMs = silentMs < SILENCE_MS ? 0 : queueSettings.of(holder.group).recordLockDurationMs;
-    this.#away.set(
+    const lockMs =
+      silentMs < MEMBER_STREAM_IDLE_MS ? 0 : queueSettings.of(holder.group).recordLockDurationMs;
+    this.#disconnected.set(
       key,
       timers.after(Math.max(this.graceMs, lockMs), () => this.release(holder)),
     );
@@ -94,14 +96,14 @@ export class Holders {
 
   release(holder: ShareMember): void {
     this.#connected.delete(keyOf(holder));
-    this.#away.delete(keyOf(holder));
-    this.#vouchings.delete(keyOf(holder));
+    this.#disconnected.delete(keyOf(holder));
+    this.#keyOrderGuarantees.delete(keyOf(holder));
     this.#deps.shares.releaseAll(holder);
   }
 
   close(): void {
-    for (const timer of this.#away.values()) timer.cancel();
-    this.#away.clear();
+    for (const timer of this.#disconnected.values()) timer.cancel();
+    this.#disconnected.clear();
   }
 
   /**

@@ -13,7 +13,7 @@ import { JOB_NAMES_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/c
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { PeekedJob } from '@relevo/node/peers/calls/queues';
-import type { Leaders } from '@relevo/node/peers/leaders';
+import type { PartitionLeaderCalls } from '@relevo/node/peers/leaders';
 import { BatchFilter } from '@relevo/record/batch-filter';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { PartitionAddress } from '@relevo/replicas/partition-io';
@@ -24,7 +24,7 @@ export interface JobCopiesDeps {
   readonly image: () => ClusterImage;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
   readonly shares: Pick<ShareIo, 'status' | 'link'>;
-  readonly leaders: Leaders;
+  readonly leaders: PartitionLeaderCalls;
 }
 
 export class JobCopies {

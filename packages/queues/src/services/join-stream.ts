@@ -4,10 +4,10 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
-import { onWholeSecond } from '@relevo/base/sleep';
+import { alignDelayToSecond } from '@relevo/base/sleep';
 import { boundedReport } from '@relevo/domain/reader-report';
 import type { ReaderReport } from '@relevo/domain/reader-report';
-import type { JoinedPriorities } from './joined-priorities.ts';
+import type { WorkerPriorities } from './joined-priorities.ts';
 import { QueueMember } from './queue-member.ts';
 import type { Subscription } from './queue-member.ts';
 import type { QueueCall, WorkerDeps, QueueStream } from './queue-stream.ts';
@@ -18,14 +18,14 @@ const REPEAT_MS = 1_000;
 const REPEATS_PER_SESSION = 5;
 const PATIENT_REPEAT_MS_MAX = 10_000;
 
-export interface JoinRequest {
+export interface WorkerJoinRequest {
   readonly subscription: Subscription | undefined;
   readonly memberId: string;
   readonly report?: ReaderReport | undefined;
   readonly isPatient?: boolean;
 }
 
-export interface Joined {
+export interface WorkerJoinResponse {
   /** A broker knows the worker's queue settings once it has applied the metadata log up to this index. */
   readonly metadataIndex: number;
   readonly settings: readonly Readonly<Record<'name' | 'value' | 'defaultValue', string>>[];
@@ -34,9 +34,9 @@ export interface Joined {
   readonly repeatMs: number;
 }
 
-export class JoinStream implements QueueStream<JoinRequest> {
-  readonly #call: QueueCall<Joined>;
-  readonly #priorities: JoinedPriorities;
+export class WorkerJoinStream implements QueueStream<WorkerJoinRequest> {
+  readonly #call: QueueCall<WorkerJoinResponse>;
+  readonly #priorities: WorkerPriorities;
   readonly #deps: WorkerDeps;
   #member: QueueMember | undefined;
   #timer: TimerHandle | undefined;
@@ -46,13 +46,13 @@ export class JoinStream implements QueueStream<JoinRequest> {
   #sentIndex: number | undefined;
   #isPatient = false;
 
-  constructor(call: QueueCall<Joined>, priorities: JoinedPriorities, deps: WorkerDeps) {
+  constructor(call: QueueCall<WorkerJoinResponse>, priorities: WorkerPriorities, deps: WorkerDeps) {
     this.#call = call;
     this.#priorities = priorities;
     this.#deps = deps;
   }
 
-  onMessage({ subscription, memberId, report, isPatient = false }: JoinRequest): void {
+  onMessage({ subscription, memberId, report, isPatient = false }: WorkerJoinRequest): void {
     if (this.#member !== undefined && subscription === undefined && report !== undefined) {
       this.#member.report = boundedReport(report);
       return;
@@ -110,6 +110,8 @@ export class JoinStream implements QueueStream<JoinRequest> {
     this.#sentIndex = hasRoom ? metadataIndex : undefined;
     if (!hasRoom) return;
     const { clock, timers } = this.#deps;
-    this.#timer = timers.after(onWholeSecond(clock, repeatMs), () => this.#answer(metadataIndex));
+    this.#timer = timers.after(alignDelayToSecond(clock, repeatMs), () =>
+      this.#answer(metadataIndex),
+    );
   }
 }

@@ -10,16 +10,16 @@ import type { WorkerDeps } from './queue-stream.ts';
 
 const ASK_EVERY_MS = 5_000;
 
-export interface JoinedPrioritiesDeps extends WorkerDeps {
+export interface WorkerPrioritiesDeps extends WorkerDeps {
   readonly brokerCalls: BrokerCalls;
 }
 
-export class JoinedPriorities {
+export class WorkerPriorities {
   /** The workers that have joined through this broker, by their `Join` stream. */
   readonly joined: Map<object, ShareMember & { readonly prioritized: boolean }> = new Map();
-  readonly #deps: JoinedPrioritiesDeps;
+  readonly #deps: WorkerPrioritiesDeps;
 
-  constructor(deps: JoinedPrioritiesDeps) {
+  constructor(deps: WorkerPrioritiesDeps) {
     this.#deps = deps;
   }
 

@@ -4,11 +4,11 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { ZERO_UUID } from '@relevo/base/ids';
-import { EARLIER_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
+import { LEGACY_RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { WORKER_JOBS_MAX, WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
 import type {
   CancelledJob,
-  ClaimAnswer,
+  ClaimResult,
   JobAction,
   JobOutcome,
   LeaderWorkResponse,
@@ -24,16 +24,20 @@ import { memberIdOf } from '@relevo/coordination/shares/claimants';
 import type { AcknowledgeAction } from '@relevo/coordination/shares/share-types';
 import type { ShareMember } from '@relevo/node/peers/calls/queues';
 import type { Refusal } from '@relevo/replicas/partition-io';
-import { ENTRIES_MAX, ENTRIES_PER_TURN, checkCount } from '@relevo/services/core/request-limits';
-import { hasJobsLevel } from '../shares/jobs-level.ts';
+import {
+  REQUEST_ENTRIES_MAX,
+  ENTRIES_PER_TURN,
+  checkCount,
+} from '@relevo/services/core/request-limits';
+import { supportsJobControl } from '../shares/jobs-level.ts';
 import type { ClaimOutcome } from '../shares/share-io.ts';
-import type { Holders } from './holders.ts';
-import type { JoinedPriorities } from './joined-priorities.ts';
-import { JOBS_BYTES_AIM, checkedAction, outcomeOf } from './queue-stream.ts';
+import type { LockHolders } from './holders.ts';
+import type { WorkerPriorities } from './joined-priorities.ts';
+import { JOB_MESSAGE_TARGET_BYTES, validateJobAction, jobOutcomeOf } from './queue-stream.ts';
 import type { QueueCall, WorkerDeps, QueueStream } from './queue-stream.ts';
-import { TopicFeed } from './topic-feed.ts';
-import type { FeedOwner } from './topic-feed.ts';
-import type { Vouching } from './vouching.ts';
+import { TopicJobFeed } from './topic-feed.ts';
+import type { JobFeedOwner } from './topic-feed.ts';
+import type { KeyOrderGuarantee } from './vouching.ts';
 
 /** When estimating a worker's clock, the broker assumes that it runs at most 1% slower than the broker's own. */
 const CLOCK_RATE_MIN = 0.99;
@@ -46,23 +50,23 @@ const PROBLEMS_MAX = 10;
 /** How long jobs wait for a resting worker to answer, before they go to others. */
 const WAKE_MS = 250;
 
-export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
+export class WorkerLeaderStream implements QueueStream<ReceivedWorkRequest> {
   readonly #call: QueueCall<LeaderWorkResponse>;
-  readonly #holders: Holders;
-  readonly #priorities: JoinedPriorities;
+  readonly #holders: LockHolders;
+  readonly #priorities: WorkerPriorities;
   readonly #deps: WorkerDeps;
   #holder: ShareMember | undefined;
-  #vouching: Vouching | undefined;
+  #keyOrderGuarantee: KeyOrderGuarantee | undefined;
   #topics: readonly string[] = [];
   /** Each topic as it was when the worker was last told its leaders. */
-  readonly #toldTopics = new Map<string, LiveTopic>();
-  #feeds: readonly TopicFeed[] = [];
+  readonly #announcedTopics = new Map<string, LiveTopic>();
+  #feeds: readonly TopicJobFeed[] = [];
   #state: 'working' | 'stopping' | 'ended' = 'working';
   /** When the worker's last request arrived, by this broker's clock. */
-  #heardMs = 0;
+  #lastRequestMs = 0;
   #workerMs = -Infinity;
   /** Whether the worker's last message has said that it rests. See `LeaderLink`. */
-  #rests = false;
+  #isWorkerIdle = false;
   /** While the worker is being woken: `end` resolves `ended`. */
   #waking: { readonly ended: Promise<void>; readonly end: () => void } | undefined;
   #unanswered = 0;
@@ -73,8 +77,8 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
 
   constructor(
     call: QueueCall<LeaderWorkResponse>,
-    holders: Holders,
-    priorities: JoinedPriorities,
+    holders: LockHolders,
+    priorities: WorkerPriorities,
     deps: WorkerDeps,
   ) {
     this.#call = call;
@@ -101,10 +105,10 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
     if (Math.abs(clockMs) > CLOCK_MAX_MS) {
       throw new ApiError('INVALID_REQUEST', `clock_ms is ${clockMs}: it must count milliseconds`);
     }
-    const wasSilent = this.#isSilent;
+    const wasSilent = this.#hasMissedHeartbeats;
     this.#workerMs = Math.max(clockMs, this.#workerClockMs());
-    this.#heardMs = this.#deps.clock.monotonicMs();
-    this.#rests = request.rests === true;
+    this.#lastRequestMs = this.#deps.clock.monotonicMs();
+    this.#isWorkerIdle = request.rests === true;
     this.#waking?.end();
     const holder = this.#holderOf(open);
     for (const acknowledgement of acknowledgements) this.#acknowledge(holder, acknowledgement);
@@ -128,7 +132,7 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
       }
       feed.changeCredit(change);
     }
-    if (open !== undefined) this.#tellLeaders();
+    if (open !== undefined) this.#announceLeaders();
     if (wasSilent || open !== undefined) this.#reviewFeeds();
     if (stop || credits.length + acknowledgements.length === 0) this.#next();
     this.#reviewPause();
@@ -137,12 +141,12 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
   onDrain(): void {
     this.#isBlocked = false;
     this.#reviewPause();
-    this.#tellLeaders();
+    this.#announceLeaders();
     this.#reviewFeeds();
   }
 
   imageChanged(): void {
-    this.#tellLeaders();
+    this.#announceLeaders();
     this.#reviewFeeds();
   }
 
@@ -164,7 +168,11 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
     this.#state = 'ended';
     this.#reviewFeeds();
     if (this.#holder === undefined) return;
-    this.#holders.disconnect(this.#holder, this, this.#deps.clock.monotonicMs() - this.#heardMs);
+    this.#holders.disconnect(
+      this.#holder,
+      this,
+      this.#deps.clock.monotonicMs() - this.#lastRequestMs,
+    );
   }
 
   fail(error: ApiError): void {
@@ -177,12 +185,12 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
 
   /** If the worker rests and was not heard just now, sends it a message. Resolves when it has answered, or counts as silent. */
   wake(lockMs: number): Promise<void> | undefined {
-    if (!this.#rests || !this.#isOverdue) return undefined;
+    if (!this.#isWorkerIdle || !this.#isOverdue) return undefined;
     if (this.#waking !== undefined) return this.#waking.ended;
     let resolve = (): void => undefined;
     const ended = new Promise<void>((done) => (resolve = done));
     const timer = this.#deps.timers.after(Math.min(WAKE_MS, lockMs / 4), () => {
-      this.#rests = false;
+      this.#isWorkerIdle = false;
       end();
     });
     const end = (): void => {
@@ -211,33 +219,35 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
       throw new ApiError('INVALID_REQUEST', `the holder must have 1 to ${NAME_MAX} characters`);
     }
     const holder = { group: open.group, member: open.holder, canClaim: open.canClaim };
-    this.#vouching = this.#holders.connect(holder, this, open.resumes);
+    this.#keyOrderGuarantee = this.#holders.connect(holder, this, open.resumes);
     this.#topics = open.topics;
     this.#holder = holder;
     const owner = this.#feedOwner(holder, open);
-    this.#feeds = open.topics.map((name, index) => new TopicFeed(name, index, owner, this.#deps));
+    this.#feeds = open.topics.map(
+      (name, index) => new TopicJobFeed(name, index, owner, this.#deps),
+    );
     return holder;
   }
 
-  #feedOwner(holder: ShareMember, open: NonNullable<ReceivedWorkRequest['open']>): FeedOwner {
+  #feedOwner(holder: ShareMember, open: NonNullable<ReceivedWorkRequest['open']>): JobFeedOwner {
     return {
       caller: this.#call.caller,
       holder,
-      receiveBytesMax: open.receiveBytesMax || EARLIER_RPC_MESSAGE_BYTES_MAX,
+      receiveBytesMax: open.receiveBytesMax || LEGACY_RPC_MESSAGE_BYTES_MAX,
       isPrioritized:
         open.prioritized === undefined && open.topics.length > 1
           ? this.#priorities.lookUp({ group: open.group, member: memberIdOf(open.holder) })
           : () => open.prioritized === true,
-      wantsJobs: () => this.#state === 'working' && !this.#isBlocked && !this.#isSilent,
-      isOpen: () => this.#state !== 'ended' && !this.#isSilent,
+      wantsJobs: () => this.#state === 'working' && !this.#isBlocked && !this.#hasMissedHeartbeats,
+      isOpen: () => this.#state !== 'ended' && !this.#hasMissedHeartbeats,
       wake: (lockMs) =>
         this.wake(lockMs)?.then(() => {
           // Workers often vanish together. Asking one after the other would hold the jobs up for long.
-          if (this.#isSilent) this.#holders.wakeAll(holder.group, lockMs);
+          if (this.#hasMissedHeartbeats) this.#holders.wakeAll(holder.group, lockMs);
         }),
       workerClockMs: () => this.#workerClockMs(),
       onJobs: (jobs, bytes) => {
-        if ((this.#outbox?.bytes ?? 0) + bytes > JOBS_BYTES_AIM) this.#flush();
+        if ((this.#outbox?.bytes ?? 0) + bytes > JOB_MESSAGE_TARGET_BYTES) this.#flush();
         const outbox = this.#next();
         outbox.bytes += bytes;
         outbox.jobs.push(...jobs);
@@ -253,13 +263,13 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
   }
 
   /** Names new leaders to the worker. It asks for no partition by name, so no refusal would show that its metadata is stale. */
-  #tellLeaders(): void {
+  #announceLeaders(): void {
     if (this.#isBlocked) return;
     for (const name of this.#topics) {
       const topic = this.#deps.image().topicsByName.get(name);
-      const told = this.#toldTopics.get(name);
+      const told = this.#announcedTopics.get(name);
       if (topic === undefined || topic === told) continue;
-      this.#toldTopics.set(name, topic);
+      this.#announcedTopics.set(name, topic);
       const before = told?.id === topic.id ? told.partitions : [];
       // To keep the first message small, it names only the partitions that have ever moved.
       const firstEpoch = told === undefined ? 0 : -1;
@@ -283,9 +293,9 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
         const message = reasons?.get(job);
         return message === undefined
           ? []
-          : outcomeOf(index, { code: 'INVALID_RECORD_STATE', message });
+          : jobOutcomeOf(index, { code: 'INVALID_RECORD_STATE', message });
       });
-      this.#next().claims.push({ ...outcomeOf(id, refusal), refused });
+      this.#next().claims.push({ ...jobOutcomeOf(id, refusal), refused });
     };
     this.#deps.shares.claim({ ...holder, at: { topicId, partition, leaderEpoch }, jobs }, done);
   }
@@ -295,16 +305,16 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
     this.#unanswered++;
     const done = (refusal: Refusal | undefined): void => {
       this.#unanswered--;
-      this.#next().outcomes.push(outcomeOf(id, refusal));
+      this.#next().outcomes.push(jobOutcomeOf(id, refusal));
     };
     // Authorize each acknowledgement for its own topic. The client chooses its member id, so under
     // that id it may hold jobs of topics that this stream has not subscribed to.
     const action =
       this.#deps.topics.refusal(this.#call.caller, 'takeJobs', range) ??
-      checkedAction(range.action, this.#deps.image());
+      validateJobAction(range.action, this.#deps.image());
     if ('code' in action) done(action);
     else {
-      const acknowledgements = [{ ...shareAction(action), firstOffset, lastOffset }];
+      const acknowledgements = [{ ...toShareAcknowledgement(action), firstOffset, lastOffset }];
       this.#deps.shares.acknowledge(
         { ...holder, at: { topicId, partition }, acknowledgements },
         done,
@@ -316,17 +326,17 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
    * Whether the worker has missed its heartbeats. It may be frozen or cut off, so new jobs go to
    * other workers.
    */
-  get #isSilent(): boolean {
-    return !this.#rests && this.#isOverdue;
+  get #hasMissedHeartbeats(): boolean {
+    return !this.#isWorkerIdle && this.#isOverdue;
   }
 
   get #isOverdue(): boolean {
-    return this.#deps.clock.monotonicMs() - this.#heardMs > this.#holders.graceMs / 2;
+    return this.#deps.clock.monotonicMs() - this.#lastRequestMs > this.#holders.graceMs / 2;
   }
 
   #workerClockMs(): number {
     return Math.floor(
-      this.#workerMs + (this.#deps.clock.monotonicMs() - this.#heardMs) * CLOCK_RATE_MIN,
+      this.#workerMs + (this.#deps.clock.monotonicMs() - this.#lastRequestMs) * CLOCK_RATE_MIN,
     );
   }
 
@@ -351,7 +361,7 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
   #flush(): void {
     const outbox = this.#outbox;
     this.#outbox = undefined;
-    const vouching = this.#state === 'ended' ? undefined : this.#vouching;
+    const vouching = this.#state === 'ended' ? undefined : this.#keyOrderGuarantee;
     if (outbox === undefined || this.#holder === undefined || vouching === undefined) return;
     const settings = this.#deps.queueSettings.of(this.#holder.group);
     this.#call.caller.allowSilence?.(settings.recordLockDurationMs);
@@ -368,7 +378,7 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
       outcomes: outbox.outcomes,
       stopped: this.#state === 'stopping' && this.#feeds.every(({ isIdle }) => isIdle),
       warning: outbox.warning,
-      takesClaims: hasJobsLevel(this.#deps.image()),
+      takesClaims: supportsJobControl(this.#deps.image()),
       isUnordered,
       claims: outbox.claims,
       cancelled: lost.length === 0 ? outbox.cancelled : [...outbox.cancelled, ...lost],
@@ -394,7 +404,7 @@ export class LeaderStream implements QueueStream<ReceivedWorkRequest> {
 
   /** The stream is paused while too many acknowledgements wait, or the worker does not read. */
   #reviewPause(): void {
-    const isPaused = this.#isBlocked || this.#unanswered >= ENTRIES_MAX;
+    const isPaused = this.#isBlocked || this.#unanswered >= REQUEST_ENTRIES_MAX;
     if (isPaused === this.#isPaused) return;
     this.#isPaused = isPaused;
     if (isPaused) this.#call.stream.pause();
@@ -407,7 +417,7 @@ interface Outbox {
   bytes: number;
   readonly drained: Set<number>;
   readonly outcomes: JobOutcome[];
-  readonly claims: ClaimAnswer[];
+  readonly claims: ClaimResult[];
   readonly cancelled: CancelledJob[];
   readonly leaders: TopicLeaders[];
   warning: string;
@@ -417,7 +427,7 @@ interface Outbox {
  * Converts a worker's action on a job into an acknowledgement for the share partition. Bytes are
  * copied, because a view would keep the whole message in memory.
  */
-export function shareAction(action: JobAction): AcknowledgeAction {
+export function toShareAcknowledgement(action: JobAction): AcknowledgeAction {
   switch (action.case) {
     case 'accept': {
       const { result } = action.value;

@@ -15,34 +15,34 @@ import { checkGroupId, unknownGroup } from '@relevo/coordination/groups/heartbea
 import type { ShareGroupDescription } from '@relevo/coordination/groups/share-calls';
 import type { FailedJob } from '@relevo/coordination/shares/share-calls';
 import { FINISHED_STATES, LISTED_STATES } from '@relevo/domain/queue-headers';
-import { withVisibleReport } from '@relevo/domain/reader-report';
-import { ResetPlanner, checkPlans } from '@relevo/groups/reset-planner';
+import { withoutUnauthorizedTopics } from '@relevo/domain/reader-report';
+import { OffsetResetPlanner, checkResetPlans } from '@relevo/groups/reset-planner';
 import type {
-  Named,
+  NamedTopicPartitions,
   OffsetReset,
   ResetPartition,
-  ResetPlannerDeps,
+  OffsetResetPlannerDeps,
 } from '@relevo/groups/reset-planner';
-import { retrying } from '@relevo/node/coordinators/retries';
-import { checkShareLevel } from '@relevo/node/coordinators/share-level';
+import { retryWhile } from '@relevo/node/coordinators/retries';
+import { checkShareGroupsSupported } from '@relevo/node/coordinators/share-level';
 import type { PeekedJob, SharePartitionDescription } from '@relevo/node/peers/calls/queues';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
-import type { Access } from '@relevo/services/core/access';
+import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { checkCount, distinct } from '@relevo/services/core/request-limits';
-import type { PresentSettings, WholeValues } from '@relevo/services/core/setting-changes';
+import type { CurrentSettings, ResolvedSettingChange } from '@relevo/services/core/setting-changes';
 import { ignoreApiError } from '../shares/share-admin.ts';
-import { hasJobsLevel, jobsLevelRefusal } from '../shares/jobs-level.ts';
+import { supportsJobControl, jobControlUnsupportedError } from '../shares/jobs-level.ts';
 import type { ShareStart } from '../shares/share-io.ts';
 import { deadLetterOwner } from '@relevo/services/core/owners';
 import { JobCopies } from './job-copies.ts';
 import type { JobCopiesDeps } from './job-copies.ts';
 import {
   authorizeDeadLetters,
-  checkNotOwnTopic,
+  checkNoDeadLetterLoop,
   checkReadable,
   deadLetterTopicIn,
-  whyUnreadable,
+  unreadableReason,
 } from './queue-checks.ts';
 import { storeQueueDefaults } from './queue-member.ts';
 import type { QueueSettings } from './queue-settings.ts';
@@ -61,10 +61,10 @@ const UNKNOWN_TOPIC: Refusal = {
   message: 'the topic does not exist',
 };
 
-export type QueueAdminDeps = ResetPlannerDeps & WorkerDeps & JobCopiesDeps;
+export type QueueAdminDeps = OffsetResetPlannerDeps & WorkerDeps & JobCopiesDeps;
 
 /** See `CancelJobResponse` in `queue_admin.proto`. */
-export interface Cancellation {
+export interface CancelJobResult {
   readonly outcome: 'cancelled' | 'running' | 'finished';
   readonly hasStartedQueue: boolean;
   readonly warning: string | undefined;
@@ -97,12 +97,12 @@ export interface TopicOffsets extends TopicOutcome {
   readonly partitions: readonly Pick<QueuePartition, 'partition' | keyof typeof NO_STATE>[];
 }
 
-export interface TopicStarts {
+export interface TopicStartOffsets {
   readonly topic: string;
   readonly partitions: readonly Omit<ShareStart, 'topicId'>[];
 }
 
-export interface StartOutcomes extends TopicOutcome {
+export interface StartOffsetOutcomes extends TopicOutcome {
   readonly partitions: readonly { partition: number; refusal: Refusal | undefined }[];
 }
 
@@ -115,16 +115,16 @@ interface InQueue {
 export class QueueAdmin {
   readonly copies: JobCopies;
   readonly #deps: QueueAdminDeps;
-  readonly #access: Access;
+  readonly #access: AccessControl;
   readonly #settings: QueueSettings;
-  readonly #planner: ResetPlanner;
+  readonly #planner: OffsetResetPlanner;
 
   constructor(deps: QueueAdminDeps) {
     this.#deps = deps;
     this.#access = deps.access;
     this.#settings = deps.queueSettings;
     this.copies = new JobCopies(deps);
-    this.#planner = new ResetPlanner(deps);
+    this.#planner = new OffsetResetPlanner(deps);
   }
 
   /**
@@ -135,7 +135,7 @@ export class QueueAdmin {
     this.#access.check(caller, 'describeGroup', 'group', group);
     const description = await this.#deps.groups.call('describeShareGroup', { group });
     const all = description.members.flatMap(({ topics }) => topics);
-    if (all.every((topic) => this.#sees(caller, topic))) return description;
+    if (all.every((topic) => this.#mayDescribe(caller, topic))) return description;
     const message = `group "${group}" reads a topic that you may not describe: ask an operator for that right`;
     throw new ApiError('TOPIC_AUTHORIZATION_FAILED', message);
   }
@@ -146,7 +146,7 @@ export class QueueAdmin {
    */
   async describe(caller: Caller, group: string): Promise<QueueDescription> {
     this.#access.check(caller, 'describeGroup', 'group', group);
-    checkShareLevel(this.#deps);
+    checkShareGroupsSupported(this.#deps);
     const all = await this.#settings.describe(group);
     const description = await this.members(caller, group).catch((error: unknown) => {
       const isUnknown = error instanceof ApiError && error.code === 'GROUP_ID_NOT_FOUND';
@@ -158,7 +158,7 @@ export class QueueAdmin {
     return {
       ...description,
       members: description.members.map((one) =>
-        withVisibleReport(one, (topic) => this.#sees(caller, topic)),
+        withoutUnauthorizedTopics(one, (topic) => this.#mayDescribe(caller, topic)),
       ),
       settings: this.#withWarnings(group, settings, partitions),
       partitions,
@@ -178,7 +178,7 @@ export class QueueAdmin {
   async alter(
     caller: Caller,
     group: string,
-    changeOf: (present: PresentSettings) => WholeValues,
+    changeOf: (present: CurrentSettings) => ResolvedSettingChange,
     validateOnly = false,
   ): Promise<readonly QueueSetting[]> {
     this.#access.check(caller, 'alterSettings', 'group', group);
@@ -187,7 +187,7 @@ export class QueueAdmin {
     let read: readonly QueuePartition[] | undefined = [];
     if (deadLetterTopicIn(set) !== '') {
       read = await this.#offsets(group);
-      checkNotOwnTopic(
+      checkNoDeadLetterLoop(
         set,
         read.map(({ topic }) => topic),
       );
@@ -213,7 +213,7 @@ export class QueueAdmin {
   async offsets(
     caller: Caller,
     group: string,
-    topics?: readonly Named[],
+    topics?: readonly NamedTopicPartitions[],
   ): Promise<readonly TopicOffsets[]> {
     this.#access.check(caller, 'describeGroup', 'group', group);
     const all = await this.#visibleOffsets(caller, group);
@@ -280,7 +280,7 @@ export class QueueAdmin {
   async cancel(
     caller: Caller,
     request: InQueue & { readonly offset: number },
-  ): Promise<Cancellation> {
+  ): Promise<CancelJobResult> {
     const { shares } = this.#deps;
     const { group } = request;
     const at = await this.#peekAt(caller, request, 'cancelJobs');
@@ -296,7 +296,7 @@ export class QueueAdmin {
     return {
       outcome: state === 'held' ? 'running' : isCancelled ? 'cancelled' : 'finished',
       hasStartedQueue,
-      warning: await this.#doubtAboutName(request, hasStartedQueue),
+      warning: await this.#wrongQueueWarning(request, hasStartedQueue),
     };
   }
 
@@ -345,7 +345,7 @@ export class QueueAdmin {
     const offsets = present.map((one) => ({ ...one, offset: one.startOffset }));
     const plans = await this.#planner.plan(reset, offsets);
     if (!execute) return plans;
-    checkPlans(plans);
+    checkResetPlans(plans);
     const starts = plans.map(({ topic, partition, after: startOffset }) => {
       const topicId = checkReadable(this.#deps, caller, topic, partition);
       return { topicId, partition, startOffset };
@@ -361,8 +361,8 @@ export class QueueAdmin {
   async setStarts(
     caller: Caller,
     group: string,
-    topics: readonly TopicStarts[],
-  ): Promise<readonly StartOutcomes[]> {
+    topics: readonly TopicStartOffsets[],
+  ): Promise<readonly StartOffsetOutcomes[]> {
     this.#access.check(caller, 'commitOffsets', 'group', group);
     const count = topics.reduce((sum, { partitions }) => sum + partitions.length, 0);
     checkCount('partitions', count);
@@ -373,7 +373,7 @@ export class QueueAdmin {
       const partitions = wanted.map(({ partition, startOffset }) => {
         const refusal =
           found.refusal ??
-          whyUnreadable(this.#deps.image(), topic, partition) ??
+          unreadableReason(this.#deps.image(), topic, partition) ??
           whyNoOffset(startOffset);
         if (refusal === undefined) starts.push({ topicId, partition, startOffset });
         return { partition, refusal };
@@ -446,7 +446,7 @@ export class QueueAdmin {
     const endMs = clock.monotonicMs() + CREATE_TIMEOUT_MS;
     const shouldContinue = ({ code }: ApiError): boolean =>
       code !== 'DISK_FULL' && clock.monotonicMs() < endMs;
-    await retrying(this.#deps, shouldContinue, async () => {
+    await retryWhile(this.#deps, shouldContinue, async () => {
       await this.#whileEmpty(group, [topicId], () => Promise.resolve()).catch((error: unknown) => {
         if (!(error instanceof ApiError) || error.code !== 'NON_EMPTY_GROUP') throw error;
       });
@@ -455,7 +455,7 @@ export class QueueAdmin {
   }
 
   /** Returns why a cancellation may have named the wrong queue. A coordinator that does not answer fails no cancellation. */
-  async #doubtAboutName(job: InQueue, hasStartedQueue: boolean): Promise<string | undefined> {
+  async #wrongQueueWarning(job: InQueue, hasStartedQueue: boolean): Promise<string | undefined> {
     const { group, topic, partition } = job;
     const found = await this.#deps.groups
       .call('describeShareGroup', { group }, { deadlineMs: DOUBT_TIMEOUT_MS })
@@ -480,7 +480,7 @@ export class QueueAdmin {
     }));
   }
 
-  #sees(caller: Caller, topic: string): boolean {
+  #mayDescribe(caller: Caller, topic: string): boolean {
     return this.#access.allows(caller, 'describeGroup', 'topic', topic);
   }
 
@@ -497,8 +497,8 @@ export class QueueAdmin {
 
   async #checkJobsLevel(action: string): Promise<void> {
     const { image, freshness } = this.#deps;
-    if (!hasJobsLevel(image())) await freshness.untilCurrent();
-    const refusal = jobsLevelRefusal(image(), action);
+    if (!supportsJobControl(image())) await freshness.untilCurrent();
+    const refusal = jobControlUnsupportedError(image(), action);
     if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
   }
 
@@ -527,7 +527,7 @@ export class QueueAdmin {
 
   async #visibleOffsets(caller: Caller, group: string): Promise<readonly QueuePartition[]> {
     return (await this.#offsets(group))
-      .filter(({ topic }) => this.#sees(caller, topic))
+      .filter(({ topic }) => this.#mayDescribe(caller, topic))
       .map((one) =>
         one.stall === undefined || this.#access.allows(caller, 'fetch', 'topic', one.topic)
           ? one
@@ -539,7 +539,7 @@ export class QueueAdmin {
   async #offsets(group: string): Promise<readonly QueuePartition[]> {
     const { shares, image } = this.#deps;
     checkGroupId(group);
-    checkShareLevel(this.#deps);
+    checkShareGroupsSupported(this.#deps);
     const named = (await shares.describe(group)).flatMap((partition) => {
       const topic = image().topicsById.get(partition.topicId as Uuid)?.name;
       return topic === undefined ? [] : [{ ...partition, topic }];
@@ -566,7 +566,7 @@ export class QueueAdmin {
     work: (exists: boolean) => Promise<'delete' | void>,
   ): Promise<void> {
     const { groups } = this.#deps;
-    checkShareLevel(this.#deps);
+    checkShareGroupsSupported(this.#deps);
     const { exists } = await groups.call('lockShareGroup', { group, topicIds });
     let deletes = false;
     try {
@@ -592,7 +592,7 @@ const whyNoOffset = (offset: number): Refusal | undefined =>
     : { code: 'INVALID_REQUEST', message: `${offset} is not a valid start offset` };
 
 /** Groups partitions by topic. `all` must be sorted by topic. */
-function topicsOf(all: readonly QueuePartition[]): Named[] {
+function topicsOf(all: readonly QueuePartition[]): NamedTopicPartitions[] {
   const topics: { topic: string; partitions: number[] }[] = [];
   for (const { topic, partition } of all) {
     const last = topics.at(-1);

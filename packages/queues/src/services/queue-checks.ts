@@ -8,14 +8,23 @@ import { DEAD_LETTER_SETTING } from '@relevo/controller/settings/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import { checkNameLength } from '@relevo/controller/topics/topic-names';
 import type { Refusal } from '@relevo/replicas/partition-io';
-import { existingTopic, type Access, type Known } from '@relevo/services/core/access';
+import {
+  existingTopic,
+  type AccessControl,
+  type TopicLookupDeps,
+} from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 
 /** Throws an ApiError unless a share group can read the partition. Returns the topic's id. */
-export function checkReadable(deps: Known, caller: Caller, topic: string, partition = 0): Uuid {
+export function checkReadable(
+  deps: TopicLookupDeps,
+  caller: Caller,
+  topic: string,
+  partition = 0,
+): Uuid {
   checkNameLength(topic);
   const { id } = existingTopic(deps, caller, topic);
-  const refusal = whyUnreadable(deps.image(), topic, partition);
+  const refusal = unreadableReason(deps.image(), topic, partition);
   if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
   return id;
 }
@@ -24,7 +33,7 @@ export function checkReadable(deps: Known, caller: Caller, topic: string, partit
  * Returns why a queue cannot read the partition, or undefined if it can. Unlike `checkReadable`, it
  * does not search for similar topic names, so it suits thousands of entries.
  */
-export function whyUnreadable(
+export function unreadableReason(
   image: ClusterImage,
   topic: string,
   partition = 0,
@@ -50,7 +59,7 @@ export const deadLetterTopicIn = (settings: ReadonlyMap<string, string>): string
  * written with the rights of whoever chooses their topic.
  */
 export function authorizeDeadLetters(
-  access: Access,
+  access: AccessControl,
   caller: Caller,
   settings: ReadonlyMap<string, string>,
 ): void {
@@ -62,7 +71,7 @@ export function authorizeDeadLetters(
  * Throws if the dead-letter topic in `settings` is among the `topics` that the share group reads,
  * because failed records would then be redelivered forever.
  */
-export function checkNotOwnTopic(
+export function checkNoDeadLetterLoop(
   settings: ReadonlyMap<string, string>,
   topics: readonly string[],
 ): void {

@@ -5,17 +5,17 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import type { TimerHandle } from '@relevo/base/ports';
-import { onWholeSecond } from '@relevo/base/sleep';
+import { alignDelayToSecond } from '@relevo/base/sleep';
 import type {
   DescribedGroupSetting,
   ShareSettings,
 } from '@relevo/controller/settings/group-config';
 import type { ReaderReport } from '@relevo/domain/reader-report';
-import { retrying } from '@relevo/node/coordinators/retries';
+import { retryWhile } from '@relevo/node/coordinators/retries';
 import { deadLetterOwner } from '@relevo/services/core/owners';
 import {
   authorizeDeadLetters,
-  checkNotOwnTopic,
+  checkNoDeadLetterLoop,
   checkReadable,
   deadLetterTopicIn,
 } from './queue-checks.ts';
@@ -51,7 +51,9 @@ export class QueueMember {
   /** The latest heartbeat; undefined: none was sent. */
   #heartbeat: Promise<unknown> | undefined;
   /** What this broker knew at the latest heartbeat. */
-  #told: { readonly atMs: number; readonly report: unknown; readonly topics: unknown } | undefined;
+  #lastHeartbeatState:
+    | { readonly atMs: number; readonly report: unknown; readonly topics: unknown }
+    | undefined;
   #leaving: Promise<void> | undefined;
   #reportedSettings: ShareSettings | undefined;
 
@@ -86,7 +88,7 @@ export class QueueMember {
     if (this.#leaving !== undefined) return undefined;
     // SDKs up to 0.3 do not read the warnings in the answer, so the broker logs them too.
     for (const text of this.warnings) this.#deps.logger.warn(text, { group });
-    this.#beatLater();
+    this.#scheduleHeartbeat();
     return image().index;
   }
 
@@ -137,39 +139,43 @@ export class QueueMember {
     for (const topic of topics) checkReadable(this.#deps, caller, topic);
     if (deadLetterTopicIn(settings) === '') return;
     checkReadable(this.#deps, caller, deadLetterTopicIn(settings));
-    checkNotOwnTopic(settings, topics);
+    checkNoDeadLetterLoop(settings, topics);
   }
 
   async #beat(): Promise<void> {
     const heartbeat = this.#send(this.#epoch);
     this.#heartbeat = heartbeat;
     const { clock, image } = this.#deps;
-    this.#told = { atMs: clock.monotonicMs(), report: this.report, topics: image().topicsByName };
+    this.#lastHeartbeatState = {
+      atMs: clock.monotonicMs(),
+      report: this.report,
+      topics: image().topicsByName,
+    };
     // Reset the epoch until the response arrives, so that the next heartbeat rejoins if this one
     // fails.
     this.#epoch = JOIN_EPOCH;
     this.#epoch = await heartbeat;
   }
 
-  #beatLater(): void {
+  #scheduleHeartbeat(): void {
     if (this.#leaving !== undefined) return;
     const { heartbeatIntervalMs, sessionTimeoutMs } = this.#deps.queueSettings.of(
       this.#subscription.group,
     );
     this.#call.caller.allowSilence?.(sessionTimeoutMs);
     const intervalMs = Math.min(heartbeatIntervalMs, sessionTimeoutMs / 3);
-    this.#timer = this.#deps.timers.after(onWholeSecond(this.#deps.clock, intervalMs), () => {
-      if (this.#maySkip(sessionTimeoutMs / 3 - intervalMs / 2)) return this.#beatLater();
+    this.#timer = this.#deps.timers.after(alignDelayToSecond(this.#deps.clock, intervalMs), () => {
+      if (this.#maySkip(sessionTimeoutMs / 3 - intervalMs / 2)) return this.#scheduleHeartbeat();
       void this.#beat()
         .catch((error: unknown) => this.#log(error))
-        .then(() => this.#beatLater());
+        .then(() => this.#scheduleHeartbeat());
     });
   }
 
   /** Whether a heartbeat would say nothing new, and one has succeeded within this time. */
   #maySkip(withinMs: number): boolean {
     const { clock, image } = this.#deps;
-    const told = this.#told;
+    const told = this.#lastHeartbeatState;
     if (told === undefined || this.#epoch === JOIN_EPOCH) return false;
     const isSame = told.report === this.report && told.topics === image().topicsByName;
     return isSame && clock.monotonicMs() - told.atMs < withinMs;
@@ -192,7 +198,7 @@ export class QueueMember {
   #retrying(step: () => Promise<void>): Promise<void> {
     const { clock } = this.#deps;
     const endMs = clock.monotonicMs() + JOIN_TIMEOUT_MS;
-    return retrying(
+    return retryWhile(
       this.#deps,
       ({ code }) =>
         code !== 'DISK_FULL' && this.#leaving === undefined && clock.monotonicMs() < endMs,

@@ -11,19 +11,19 @@ import type {
 } from '@relevo/controller/settings/group-config';
 import type { ClusterImage } from '@relevo/controller/image';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
-import { ORDER_WARNING } from '@relevo/domain/queue-headers';
+import { KEY_ORDER_WARNING } from '@relevo/domain/queue-headers';
 import { shareDefaultsOf } from '@relevo/node/config/share-group-config';
 import type { ShareGroupConfig } from '@relevo/node/config/share-group-config';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import type { Admin } from '@relevo/services/core/admin';
+import type { ClusterAdminService } from '@relevo/services/core/admin';
 import type { Caller } from '@relevo/services/core/caller';
-import { SETTINGS_MAX, checkCount } from '@relevo/services/core/request-limits';
+import { REQUEST_SETTINGS_MAX, checkCount } from '@relevo/services/core/request-limits';
 
 export interface QueueSettingsDeps {
   readonly image: () => ClusterImage;
   readonly controller: Pick<ControllerAdminClient, 'for'>;
-  readonly admin: Pick<Admin, 'untilImage'>;
+  readonly admin: Pick<ClusterAdminService, 'untilImage'>;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
 }
 
@@ -56,7 +56,7 @@ export class QueueSettings {
 
   /** Returns what to tell a user of a queue that reads `topicCount` topics. */
   warnings(group: string, topicCount: number): string[] {
-    return topicCount > 1 && this.of(group).ordering === 'key' ? [ORDER_WARNING] : [];
+    return topicCount > 1 && this.of(group).ordering === 'key' ? [KEY_ORDER_WARNING] : [];
   }
 
   async describe(group: string): Promise<readonly DescribedGroupSetting[]> {
@@ -82,7 +82,7 @@ export class QueueSettings {
     await freshness.untilCurrent();
     const present = [...(image().groupSettings.get(group)?.keys() ?? [])];
     const reset = unset === 'others' ? present.filter((name) => !set.has(name)) : unset;
-    checkCount('settings', set.size + reset.length, SETTINGS_MAX);
+    checkCount('settings', set.size + reset.length, REQUEST_SETTINGS_MAX);
     const change = { group, set, unset: reset, onlyIfUnset, owner };
     const { records } = decideAlterGroupConfig(image(), change);
     if (wanted.validateOnly === true || (records.length === 0 && operator === undefined)) return;

@@ -2,7 +2,11 @@
 import { ApiError, ERRORS } from '@relevo/base/errors';
 import type { MessageStream, Ports } from '@relevo/base/ports';
 import { WORKER_TOPICS_MAX } from '@relevo/client-core/work/held-job';
-import type { GivenAction, JobAction, JobOutcome } from '@relevo/client-core/work/leader-messages';
+import type {
+  ReceivedJobAction,
+  JobAction,
+  JobOutcome,
+} from '@relevo/client-core/work/leader-messages';
 import type { ClusterImage } from '@relevo/controller/image';
 import { checkNameLength } from '@relevo/controller/topics/topic-names';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
@@ -11,16 +15,16 @@ import {
   JOB_ERROR_LENGTH_MAX,
   JOB_RESULT_BYTES_MAX,
 } from '@relevo/domain/queue-headers';
-import type { GroupHost } from '@relevo/node/coordinators/group-host';
-import { checkShareLevel } from '@relevo/node/coordinators/share-level';
+import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
+import { checkShareGroupsSupported } from '@relevo/node/coordinators/share-level';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { PartitionIo, Refusal } from '@relevo/replicas/partition-io';
-import type { Access } from '@relevo/services/core/access';
+import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
-import type { Topics } from '@relevo/services/core/topics';
-import { jobsLevelRefusal } from '../shares/jobs-level.ts';
+import type { TopicMetadataService } from '@relevo/services/core/topics';
+import { jobControlUnsupportedError } from '../shares/jobs-level.ts';
 import type { ShareIo } from '../shares/share-io.ts';
 import type { QueueSettings } from './queue-settings.ts';
 
@@ -30,24 +34,24 @@ export interface WorkerDeps extends Pick<Ports, 'clock' | 'timers' | 'random' | 
   readonly image: () => ClusterImage;
   readonly freshness: Pick<MetadataFreshness, 'isCurrent' | 'untilCurrent'>;
   readonly partitions: Pick<PartitionIo, 'hasLease'>;
-  readonly groups: Pick<GroupHost, 'call'>;
+  readonly groups: Pick<GroupCoordinatorAccess, 'call'>;
   readonly shares: ShareIo;
-  readonly access: Access;
+  readonly access: AccessControl;
   readonly fetchBudget: FetchBudget;
-  readonly topics: Topics;
+  readonly topics: TopicMetadataService;
   readonly queueSettings: QueueSettings;
 }
 
-export type Wanted = { readonly group: string; readonly topics: readonly string[] };
+export type WorkerSubscription = { readonly group: string; readonly topics: readonly string[] };
 
 export interface QueueCall<Response> {
   readonly stream: MessageStream<Response>;
   readonly caller: Caller;
   /**
-   * Throws unless the caller may take jobs from this group and these topics (see `admitWorker`).
+   * Throws unless the caller may take jobs from this group and these topics (see `authorizeWorker`).
    * From then on, the rights are checked again for each message in either direction.
    */
-  readonly admit: (wanted: Wanted) => void;
+  readonly admit: (wanted: WorkerSubscription) => void;
   /** Ends the call with this error. */
   readonly fail: (error: unknown) => void;
 }
@@ -65,16 +69,16 @@ export interface QueueStream<Request> {
 }
 
 /** The target size of a message with jobs, in bytes. A larger job is sent alone. */
-export const JOBS_BYTES_AIM: number = 1024 * 1024;
+export const JOB_MESSAGE_TARGET_BYTES: number = 1024 * 1024;
 
 /** Throws an ApiError unless the caller may take jobs from these topics. It does not check that they exist. */
-export function admitWorker(
+export function authorizeWorker(
   { access, image, freshness }: WorkerDeps,
   caller: Caller,
-  { group, topics }: Wanted,
+  { group, topics }: WorkerSubscription,
 ): void {
   access.check(caller, 'takeJobs', 'group', group);
-  checkShareLevel({ image, freshness }, 'LEADER_NOT_AVAILABLE');
+  checkShareGroupsSupported({ image, freshness }, 'LEADER_NOT_AVAILABLE');
   checkGroupId(group);
   const { length } = topics;
   if (length === 0 || length > WORKER_TOPICS_MAX || new Set(topics).size < length) {
@@ -91,7 +95,10 @@ export function admitWorker(
  * Validates a worker's action on a job. Returns it with its error text cut to the limit, or a
  * refusal if it is invalid.
  */
-export function checkedAction(action: GivenAction, image: ClusterImage): JobAction | Refusal {
+export function validateJobAction(
+  action: ReceivedJobAction,
+  image: ClusterImage,
+): JobAction | Refusal {
   switch (action.case) {
     case 'accept':
       return tooLarge('result', action.value.result) ?? action;
@@ -102,7 +109,11 @@ export function checkedAction(action: GivenAction, image: ClusterImage): JobActi
       return tooLong(delayMs) ?? { case: 'release', value: { delayMs, error: cut(error) } };
     }
     case 'postpone':
-      return jobsLevelRefusal(image, 'postponing a job') ?? tooLong(action.value.delayMs) ?? action;
+      return (
+        jobControlUnsupportedError(image, 'postponing a job') ??
+        tooLong(action.value.delayMs) ??
+        action
+      );
     case 'reject':
       return { case: 'reject', value: { reason: cut(action.value.reason) } };
     case 'giveBack':
@@ -114,7 +125,7 @@ export function checkedAction(action: GivenAction, image: ClusterImage): JobActi
   }
 }
 
-export const outcomeOf = (id: number, refusal: Refusal | undefined): JobOutcome => ({
+export const jobOutcomeOf = (id: number, refusal: Refusal | undefined): JobOutcome => ({
   id,
   error: ERRORS[refusal?.code ?? 'NONE'].number,
   message: refusal?.message ?? '',

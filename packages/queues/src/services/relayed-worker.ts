@@ -7,10 +7,10 @@ import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER, uuidFromBytes } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { MessageStream, StreamEvents } from '@relevo/base/ports';
-import { GIVE_BACK, WORKER_JOBS_MAX } from '@relevo/client-core/work/held-job';
-import type { HeldJob, OnOutcome } from '@relevo/client-core/work/held-job';
+import { GIVE_BACK_ACTION, WORKER_JOBS_MAX } from '@relevo/client-core/work/held-job';
+import type { HeldJob, AcknowledgementCallback } from '@relevo/client-core/work/held-job';
 import type {
-  GivenAction,
+  ReceivedJobAction,
   JobOutcome,
   JobRecord,
   LeaderWorkRequest,
@@ -19,22 +19,22 @@ import type {
 import { WorkSession } from '@relevo/client-core/work/work-session';
 import type {
   PartitionLeader,
-  SessionDeps,
-  SessionOptions,
+  WorkSessionDeps,
+  WorkSessionOptions,
 } from '@relevo/client-core/work/work-session';
 import type { BrokerCalls, BrokerStream } from '@relevo/node/peers/broker-calls';
-import { QUEUES_WORK } from '@relevo/node/peers/calls/queues';
-import { olderWork } from '@relevo/node/peers/older-work';
-import { CLUSTER } from '@relevo/services/core/access';
+import { QUEUE_WORKER_STREAM } from '@relevo/node/peers/calls/queues';
+import { legacyWorkerRelay } from '@relevo/node/peers/older-work';
+import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import type { Reservation } from '@relevo/services/core/memory-pool';
+import type { MemoryReservation } from '@relevo/services/core/memory-pool';
 import { checkCount } from '@relevo/services/core/request-limits';
-import { sizeOf } from '@relevo/services/relay/consumed-messages';
+import { maxEncodedSize } from '@relevo/services/relay/consumed-messages';
 import { QueueMember } from './queue-member.ts';
 import type { Subscription } from './queue-member.ts';
-import { JOBS_BYTES_AIM, checkedAction, outcomeOf } from './queue-stream.ts';
+import { JOB_MESSAGE_TARGET_BYTES, validateJobAction, jobOutcomeOf } from './queue-stream.ts';
 import type { QueueCall, QueueStream, WorkerDeps } from './queue-stream.ts';
-import type { Workers } from './workers.ts';
+import type { WorkerStreams } from './workers.ts';
 
 /** At most this many characters of the client id go into the member id. */
 const CLIENT_ID_LENGTH = 100;
@@ -54,7 +54,7 @@ export interface WorkRequest {
 
 interface JobAcknowledgement {
   readonly id: number;
-  readonly action: GivenAction;
+  readonly action: ReceivedJobAction;
 }
 
 export interface WorkResponse {
@@ -78,7 +78,7 @@ interface QueueJob extends Omit<JobRecord, 'leaderEpoch'> {
  * Serves one worker. When the worker ends its side of the stream, its unacknowledged jobs are
  * released.
  */
-export type Work = (
+export type WorkerStreamHandler = (
   caller: Caller,
   stream: MessageStream<WorkResponse>,
 ) => StreamEvents<WorkRequest>;
@@ -87,15 +87,15 @@ interface RelayDeps extends WorkerDeps {
   readonly openAt: BrokerStream<Caller, LeaderWorkRequest, ReceivedWorkResponse>;
 }
 
-export function relayWork(
-  workers: Workers,
+export function relayWorkerStream(
+  workers: WorkerStreams,
   deps: WorkerDeps & { readonly brokerCalls: BrokerCalls },
-): Work {
+): WorkerStreamHandler {
   const openAt: RelayDeps['openAt'] = deps.brokerCalls.defineStream(
-    QUEUES_WORK,
-    // Skip ACL checks (`CLUSTER`): the forwarding broker has already authorized the worker.
-    (_: Caller, stream) => workers.workAtLeader(CLUSTER, stream),
-    olderWork(deps.brokerCalls),
+    QUEUE_WORKER_STREAM,
+    // Skip ACL checks (`INTERNAL_CALLER`): the forwarding broker has already authorized the worker.
+    (_: Caller, stream) => workers.workAtLeader(INTERNAL_CALLER, stream),
+    legacyWorkerRelay(deps.brokerCalls),
   );
   return (caller, stream) =>
     workers.serve(caller, stream, (call) => new RelayedWorker(call, { ...deps, openAt }));
@@ -111,8 +111,8 @@ class RelayedWorker implements QueueStream<WorkRequest> {
   readonly #outcomes: JobOutcome[] = [];
   readonly #lost: JobOutcome[] = [];
   /** The memory reserved for the jobs in the next message to the worker, until that message is sent. */
-  readonly #room: Reservation;
-  #lacksRoom = false;
+  readonly #reservation: MemoryReservation;
+  #lacksMemory = false;
   #lastJobBytes = Infinity;
   #member: QueueMember | undefined;
   #session: WorkSession | undefined;
@@ -127,7 +127,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
   constructor(call: QueueCall<WorkResponse>, deps: RelayDeps) {
     this.#call = call;
     this.#deps = deps;
-    this.#room = deps.fetchBudget.responses.reservation();
+    this.#reservation = deps.fetchBudget.responses.reservation();
   }
 
   onMessage({ subscribe, credit, acknowledgements }: WorkRequest): void {
@@ -168,7 +168,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
 
   stop(): void {
     this.#isEnding = true;
-    this.#room.release();
+    this.#reservation.release();
     this.#session?.abort('the call of the worker has ended');
     void this.#member?.leave();
   }
@@ -183,9 +183,9 @@ class RelayedWorker implements QueueStream<WorkRequest> {
     this.#start({ group, memberId, topics, isPrioritized, metadataIndex });
   }
 
-  #start(options: SessionOptions): void {
+  #start(options: WorkSessionOptions): void {
     const { caller } = this.#call;
-    const deps: SessionDeps = {
+    const deps: WorkSessionDeps = {
       ...this.#deps,
       leadersOf: (topic) => this.#leadersOf(topic),
       clusterSilentMs: () => 0,
@@ -225,19 +225,19 @@ class RelayedWorker implements QueueStream<WorkRequest> {
   }
 
   get #free(): number {
-    return this.#isBlocked || this.#lacksRoom || this.#call.caller.isSilent?.() === true
+    return this.#isBlocked || this.#lacksMemory || this.#call.caller.isSilent?.() === true
       ? 0
       : Math.min(this.#credit, WORKER_JOBS_MAX - this.#jobs.size);
   }
 
   #acknowledge({ id, action: given }: JobAcknowledgement): void {
     this.#unanswered++;
-    const done: OnOutcome = (failure) => {
+    const done: AcknowledgementCallback = (failure) => {
       this.#unanswered--;
-      this.#outcomes.push(outcomeOf(id, failure));
+      this.#outcomes.push(jobOutcomeOf(id, failure));
       this.#flushSoon();
     };
-    const action = checkedAction(given, this.#deps.image());
+    const action = validateJobAction(given, this.#deps.image());
     const job = this.#jobs.get(id);
     if ('code' in action) done(action);
     else if (job === undefined) {
@@ -275,7 +275,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
         warnings: [],
       };
       if (!this.#call.stream.send(response)) this.#isBlocked = true;
-      if (!this.#lacksRoom) this.#room.release();
+      if (!this.#lacksMemory) this.#reservation.release();
     }
     this.#reviewPause();
   }
@@ -283,15 +283,15 @@ class RelayedWorker implements QueueStream<WorkRequest> {
   /** Collects the jobs for the next message to the worker, limited by its demand and by free memory. */
   #takeJobs(): QueueJob[] {
     const jobs: QueueJob[] = [];
-    for (let bytes = 0; this.#free > 0 && bytes < JOBS_BYTES_AIM;) {
+    for (let bytes = 0; this.#free > 0 && bytes < JOB_MESSAGE_TARGET_BYTES;) {
       const job = this.#session?.take();
       if (job === undefined) break;
-      const size = sizeOf(job.record);
+      const size = maxEncodedSize(job.record);
       bytes += size;
       this.#lastJobBytes = size;
-      if (!this.#room.trySet(bytes)) {
-        job.origin.acknowledge(job, GIVE_BACK);
-        void this.#awaitRoom(size);
+      if (!this.#reservation.trySet(bytes)) {
+        job.origin.acknowledge(job, GIVE_BACK_ACTION);
+        void this.#awaitMemory(size);
         break;
       }
       const id = this.#nextId++;
@@ -301,7 +301,7 @@ class RelayedWorker implements QueueStream<WorkRequest> {
         if (job.ended !== undefined) this.#jobs.delete(id);
         // The worker is told of a cancelled job once, and not again when the job's lock expires.
         if (job.ended !== undefined && job.isCancelled) return;
-        this.#lost.push(outcomeOf(id, failure));
+        this.#lost.push(jobOutcomeOf(id, failure));
         this.#flushSoon();
       };
       const lockMs = Math.max(0, Math.floor(job.lockEndMs - this.#deps.clock.monotonicMs()));
@@ -312,13 +312,13 @@ class RelayedWorker implements QueueStream<WorkRequest> {
     return jobs;
   }
 
-  async #awaitRoom(bytes: number): Promise<void> {
-    this.#lacksRoom = true;
-    await this.#room.wait(bytes, Infinity);
-    this.#lacksRoom = false;
+  async #awaitMemory(bytes: number): Promise<void> {
+    this.#lacksMemory = true;
+    await this.#reservation.wait(bytes, Infinity);
+    this.#lacksMemory = false;
     this.#session?.demandChanged();
     this.#deps.timers.after(ROOM_KEPT_MS, () => {
-      if (!this.#lacksRoom) this.#room.release();
+      if (!this.#lacksMemory) this.#reservation.release();
     });
   }
 

@@ -16,29 +16,29 @@ import type { Timers } from '@relevo/base/ports';
 import type { StateBudgets } from '@relevo/base/state-budgets';
 import { checkGroupId, checkLength } from '@relevo/coordination/groups/heartbeat-checks';
 import type { Acknowledgement } from '@relevo/coordination/shares/share-types';
-import { checkShareLevel } from '@relevo/node/coordinators/share-level';
-import type { ShareLevelDeps } from '@relevo/node/coordinators/share-level';
+import { checkShareGroupsSupported } from '@relevo/node/coordinators/share-level';
+import type { ShareGroupSupportDeps } from '@relevo/node/coordinators/share-level';
 import type {
   AcquireOutcome,
   AcquireRefusal,
   AcquireRequest,
-  OfCaller,
+  WithCaller,
   ShareMember,
 } from '@relevo/node/peers/calls/queues';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
-import type { Access } from '@relevo/services/core/access';
+import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
 import { FETCH_BYTES_MAX, FETCH_WAIT_MAX_MS } from '@relevo/services/core/fetches';
-import type { Reservation } from '@relevo/services/core/memory-pool';
-import { ENTRIES_MAX, checkCount } from '@relevo/services/core/request-limits';
-import type { Topics } from '@relevo/services/core/topics';
-import { acquireWithin } from './budgeted-acquire.ts';
+import type { MemoryReservation } from '@relevo/services/core/memory-pool';
+import { REQUEST_ENTRIES_MAX, checkCount } from '@relevo/services/core/request-limits';
+import type { TopicMetadataService } from '@relevo/services/core/topics';
+import { acquireWithinMemoryBudget } from './budgeted-acquire.ts';
 import type { QueueSettings } from './queue-settings.ts';
-import { giveBack } from './share-source.ts';
+import { releaseUndelivered } from './share-source.ts';
 import type { ShareSource } from './share-source.ts';
 
-export const OPEN_EPOCH = 0;
+export const INITIAL_SHARE_SESSION_EPOCH = 0;
 const CLOSE_EPOCH = -1;
 /** The highest epoch of a share session. After it, the epoch wraps around to 1. */
 const EPOCH_MAX = 2 ** 31 - 1;
@@ -89,12 +89,12 @@ export interface ShareOutcome extends AcquireOutcome {
   readonly acknowledged: readonly { at: PartitionAddress; refusal: Refusal | undefined }[];
 }
 
-export interface ShareSessionsDeps extends ShareLevelDeps {
+export interface ShareSessionsDeps extends ShareGroupSupportDeps {
   readonly stateBudgets: StateBudgets;
   readonly timers: Timers;
-  readonly access: Access;
+  readonly access: AccessControl;
   readonly fetchBudget: FetchBudget;
-  readonly topics: Topics;
+  readonly topics: TopicMetadataService;
   readonly queueSettings: QueueSettings;
   readonly shares: ShareSource;
   readonly sharesOfLeaders: ShareSource;
@@ -102,7 +102,7 @@ export interface ShareSessionsDeps extends ShareLevelDeps {
 
 interface Session {
   readonly key: string;
-  readonly holder: OfCaller<ShareMember>;
+  readonly holder: WithCaller<ShareMember>;
   readonly connection: object;
   readonly source: ShareSource;
   /** The partitions that the session fetches from, by `partitionKey`. */
@@ -143,8 +143,8 @@ export class ShareSessions {
   ): Promise<ShareOutcome> {
     const { group, epoch, partitions, forgotten } = request;
     this.#deps.access.check(caller, 'takeJobs', 'group', group);
-    checkShareLevel(this.#deps, 'SHARE_SESSION_NOT_FOUND');
-    const resumed = epoch === OPEN_EPOCH ? undefined : this.#resume(request);
+    checkShareGroupsSupported(this.#deps, 'SHARE_SESSION_NOT_FOUND');
+    const resumed = epoch === INITIAL_SHARE_SESSION_EPOCH ? undefined : this.#resume(request);
     checkPartitions(partitions);
     const acknowledging = partitions.filter(
       ({ acknowledgements, invalid }) => acknowledgements.length > 0 || invalid !== undefined,
@@ -213,7 +213,7 @@ export class ShareSessions {
     session: Session,
     request: ShareFetch,
     onGone: (stop: () => void) => void,
-    reservation: Reservation,
+    reservation: MemoryReservation,
   ): Promise<Parts> {
     const { source, holder } = session;
     const { maxRecords, isStrict } = request;
@@ -233,14 +233,18 @@ export class ShareSessions {
       let unsent: Parts = [];
       let isGone = false;
       const pool = this.#deps.fetchBudget.responses;
-      const cancel = acquireWithin({ source, pool, reservation }, wanted, ({ partitions }) => {
-        if (isGone || !this.#isOpen(session)) giveBack(source, holder, partitions);
-        else unsent = partitions;
-        resolve([...unsent, ...refused]);
-      });
+      const cancel = acquireWithinMemoryBudget(
+        { source, pool, reservation },
+        wanted,
+        ({ partitions }) => {
+          if (isGone || !this.#isOpen(session)) releaseUndelivered(source, holder, partitions);
+          else unsent = partitions;
+          resolve([...unsent, ...refused]);
+        },
+      );
       onGone(() => {
         isGone = true;
-        if (this.#isOpen(session)) giveBack(source, holder, unsent);
+        if (this.#isOpen(session)) releaseUndelivered(source, holder, unsent);
         cancel();
       });
     });
@@ -267,7 +271,7 @@ export class ShareSessions {
       const message = `this broker already has ${this.#sessions.size} share sessions: close a consumer, or raise group.share.max.share.sessions`;
       throw new ApiError('SHARE_SESSION_LIMIT_REACHED', message);
     }
-    const refusal = old ? undefined : this.#deps.stateBudgets.refusal('share_sessions');
+    const refusal = old ? undefined : this.#deps.stateBudgets.whyNoRoom('share_sessions');
     if (refusal !== undefined) throw new ApiError('SHARE_SESSION_LIMIT_REACHED', refusal);
     // If this broker proxies the session to other leaders, make the member name unique per session.
     // Otherwise a delayed request to release the old session's records could release the new one's.
@@ -291,7 +295,7 @@ export class ShareSessions {
     const { group, member, epoch } = request;
     const session = this.#sessions.get(keyOf(request));
     const hint = 'open a session with a ShareFetch of epoch 0';
-    if (epoch === OPEN_EPOCH) {
+    if (epoch === INITIAL_SHARE_SESSION_EPOCH) {
       throw new ApiError(
         'INVALID_SHARE_SESSION_EPOCH',
         `this request cannot have epoch 0: ${hint}`,
@@ -321,9 +325,9 @@ export class ShareSessions {
     for (const at of forgotten) partitions.delete(partitionKey(at));
     this.#partitions += partitions.size - before;
     this.#deps.stateBudgets.add('share_sessions', PARTITION_BYTES * (partitions.size - before));
-    if (partitions.size <= ENTRIES_MAX && this.#partitions <= PARTITIONS_MAX) return;
+    if (partitions.size <= REQUEST_ENTRIES_MAX && this.#partitions <= PARTITIONS_MAX) return;
     this.#close(session);
-    const message = `a share session may have ${ENTRIES_MAX} partitions, and all sessions of a broker ${PARTITIONS_MAX}: subscribe to fewer topics`;
+    const message = `a share session may have ${REQUEST_ENTRIES_MAX} partitions, and all sessions of a broker ${PARTITIONS_MAX}: subscribe to fewer topics`;
     throw new ApiError('SHARE_SESSION_LIMIT_REACHED', message);
   }
 

@@ -3,28 +3,28 @@ import type {
   AcknowledgeRequest,
   AcquireOutcome,
   AcquireRequest,
-  OfCaller,
+  WithCaller,
   ShareMember,
 } from '@relevo/node/peers/calls/queues';
 import type { Refusal } from '@relevo/replicas/partition-io';
 
 /** Where a share session acquires and acknowledges records. See `ShareIo` for the methods. */
 export interface ShareSource {
-  acquire(request: OfCaller<AcquireRequest>, done: (outcome: AcquireOutcome) => void): () => void;
+  acquire(request: WithCaller<AcquireRequest>, done: (outcome: AcquireOutcome) => void): () => void;
   acknowledge(
-    request: OfCaller<AcknowledgeRequest>,
+    request: WithCaller<AcknowledgeRequest>,
     done: (refusal: Refusal | undefined) => void,
   ): void;
-  releaseAll(member: OfCaller<ShareMember>): void;
+  releaseAll(member: WithCaller<ShareMember>): void;
 }
 
 /**
  * Releases records that were acquired for a share group member but will never reach it, without
  * raising their delivery count. If this fails, their acquisition locks expire later.
  */
-export function giveBack(
+export function releaseUndelivered(
   source: ShareSource,
-  { caller, group, member }: OfCaller<ShareMember>,
+  { caller, group, member }: WithCaller<ShareMember>,
   parts: AcquireOutcome['partitions'],
 ): void {
   for (const part of parts) {

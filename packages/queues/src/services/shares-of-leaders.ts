@@ -17,7 +17,7 @@ import type {
   AcknowledgeRequest,
   AcquireOutcome,
   AcquireRequest,
-  OfCaller,
+  WithCaller,
   ShareMember,
 } from '@relevo/node/peers/calls/queues';
 import {
@@ -28,15 +28,15 @@ import {
 } from '@relevo/node/peers/calls/queues';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
-import { acquireWithin } from './budgeted-acquire.ts';
-import { giveBack } from './share-source.ts';
+import { acquireWithinMemoryBudget } from './budgeted-acquire.ts';
+import { releaseUndelivered } from './share-source.ts';
 import type { ShareSource } from './share-source.ts';
 
 /** How long a leader may take to answer, beyond the request's `maxWaitMs`. */
 const ANSWER_MS = 10_000;
 const NOTHING: AcquireOutcome = { partitions: [], lockDurationMs: 0 };
 
-export interface SharesOfLeadersDeps {
+export interface ProxiedShareSourceDeps {
   readonly nodeId: BrokerId;
   readonly image: () => ClusterImage;
   readonly logger: Logger;
@@ -53,7 +53,7 @@ interface Search {
    * that still wait for records at partition leaders.
    */
   readonly id: string;
-  readonly request: OfCaller<AcquireRequest>;
+  readonly request: WithCaller<AcquireRequest>;
   /** The leaders that have not answered. */
   readonly asked: Set<BrokerId>;
   isOver: boolean;
@@ -61,15 +61,15 @@ interface Search {
 
 type Led = readonly [leader: BrokerId, partitions: readonly PartitionAddress[]];
 
-export class SharesOfLeaders implements ShareSource {
-  readonly #deps: SharesOfLeadersDeps;
+export class ProxiedShareSource implements ShareSource {
+  readonly #deps: ProxiedShareSourceDeps;
   readonly #acquire: BrokerCall<Pick<Search, 'id' | 'request'>, AcquireOutcome>;
   readonly #cancel: BrokerCall<string, void>;
-  readonly #acknowledge: BrokerCall<OfCaller<AcknowledgeRequest>, Refusal | undefined>;
-  readonly #release: BrokerCall<OfCaller<ShareMember>, void>;
+  readonly #acknowledge: BrokerCall<WithCaller<AcknowledgeRequest>, Refusal | undefined>;
+  readonly #release: BrokerCall<WithCaller<ShareMember>, void>;
   #searches = 0;
 
-  constructor(deps: SharesOfLeadersDeps) {
+  constructor(deps: ProxiedShareSourceDeps) {
     const { brokerCalls: calls, shares } = deps;
     this.#deps = deps;
     // Functions that cancel the proxied share fetches waiting at this leader, by request id. Each
@@ -83,7 +83,7 @@ export class SharesOfLeaders implements ShareSource {
       const acquire: ShareSource['acquire'] = (...call) =>
         id.startsWith(`${deps.nodeId}:`)
           ? shares.acquire(...call)
-          : acquireWithin({ source: shares, pool, reservation }, ...call);
+          : acquireWithinMemoryBudget({ source: shares, pool, reservation }, ...call);
       return new Promise<AcquireOutcome>((resolve) =>
         cancels.set(id, acquire(request, resolve)),
       ).finally(() => {
@@ -99,16 +99,19 @@ export class SharesOfLeaders implements ShareSource {
     this.#release = calls.define(PROXY_RELEASE_ALL, async (member) => shares.releaseAll(member));
   }
 
-  acquire(request: OfCaller<AcquireRequest>, done: (outcome: AcquireOutcome) => void): () => void {
+  acquire(
+    request: WithCaller<AcquireRequest>,
+    done: (outcome: AcquireOutcome) => void,
+  ): () => void {
     const id = `${this.#deps.nodeId}:${++this.#searches}`;
     const search: Search = { id, request, asked: new Set(), isOver: false };
     const end = (outcome: AcquireOutcome): void => {
       if (search.isOver) {
-        giveBack(this, request, outcome.partitions);
+        releaseUndelivered(this, request, outcome.partitions);
         return;
       }
       search.isOver = true;
-      for (const leader of search.asked) this.#tell(this.#cancel(leader, id));
+      for (const leader of search.asked) this.#sendBestEffort(this.#cancel(leader, id));
       done(outcome);
     };
     void this.#search(search, end);
@@ -116,7 +119,7 @@ export class SharesOfLeaders implements ShareSource {
   }
 
   acknowledge(
-    request: OfCaller<AcknowledgeRequest>,
+    request: WithCaller<AcknowledgeRequest>,
     answer: (refusal: Refusal | undefined) => void,
   ): void {
     this.#acknowledge(this.#leaderOf(request.at), request).then(answer, (error: unknown) => {
@@ -125,9 +128,9 @@ export class SharesOfLeaders implements ShareSource {
     });
   }
 
-  releaseAll(member: OfCaller<ShareMember>): void {
+  releaseAll(member: WithCaller<ShareMember>): void {
     for (const { id, fenced } of this.#deps.image().brokers.values()) {
-      if (!fenced) this.#tell(this.#release(id, member));
+      if (!fenced) this.#sendBestEffort(this.#release(id, member));
     }
   }
 
@@ -201,7 +204,7 @@ export class SharesOfLeaders implements ShareSource {
    * Sends a best-effort call to a leader, to cancel a share fetch or release record locks. A
    * failure is only logged, because the fetch and the locks also time out at the leader.
    */
-  #tell(call: Promise<void>): void {
+  #sendBestEffort(call: Promise<void>): void {
     call.catch((error: unknown) => {
       this.#deps.logger.debug('a leader was not told about a share consumer', {
         reason: messageOf(error),

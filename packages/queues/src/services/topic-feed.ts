@@ -13,8 +13,8 @@ import type { AcquireOutcome, AcquireRefusal, ShareMember } from '@relevo/node/p
 import type { PartitionAddress } from '@relevo/replicas/partition-io';
 import type { Caller } from '@relevo/services/core/caller';
 import { decodeJobs } from './acquired-jobs.ts';
-import { acquireWithin } from './budgeted-acquire.ts';
-import { JOBS_BYTES_AIM } from './queue-stream.ts';
+import { acquireWithinMemoryBudget } from './budgeted-acquire.ts';
+import { JOB_MESSAGE_TARGET_BYTES } from './queue-stream.ts';
 import type { WorkerDeps } from './queue-stream.ts';
 
 const JOBS_AT_ONCE = 1_000;
@@ -27,14 +27,14 @@ const REFUSED_MS = 100;
  */
 const PAUSES_PER_WARNING = 100;
 
-export interface FeedOwner {
+export interface JobFeedOwner {
   readonly caller: Caller;
   readonly holder: ShareMember;
   /** The largest message that the worker can receive. */
   readonly receiveBytesMax: number;
   /** Whether the worker prefers the topics that come first in its list. */
   isPrioritized(): boolean;
-  /** Whether the worker accepts new jobs now. Call `TopicFeed.review` when that changes. */
+  /** Whether the worker accepts new jobs now. Call `TopicJobFeed.review` when that changes. */
   wantsJobs(): boolean;
   /** Whether acquired jobs can still be sent to the worker. If not, they are given back. */
   isOpen(): boolean;
@@ -48,10 +48,10 @@ export interface FeedOwner {
   onFailed(error: unknown): void;
 }
 
-export class TopicFeed {
+export class TopicJobFeed {
   readonly #index: number;
   readonly #name: string;
-  readonly #owner: FeedOwner;
+  readonly #owner: JobFeedOwner;
   readonly #deps: WorkerDeps;
   readonly #refused = new Set<number>();
   #topic: LiveTopic | undefined;
@@ -68,7 +68,7 @@ export class TopicFeed {
   #pauses = 0;
 
   /** `name` is the topic, and `index` is its position in the worker's list of subscribed topics. */
-  constructor(name: string, index: number, owner: FeedOwner, deps: WorkerDeps) {
+  constructor(name: string, index: number, owner: JobFeedOwner, deps: WorkerDeps) {
     this.#name = name;
     this.#index = index;
     this.#owner = owner;
@@ -157,13 +157,13 @@ export class TopicFeed {
       caller: this.#owner.caller,
       partitions: [partitions],
       maxRecords: Math.min(this.#credit, JOBS_AT_ONCE),
-      maxBytes: JOBS_BYTES_AIM,
+      maxBytes: JOB_MESSAGE_TARGET_BYTES,
       isStrict: true,
       rank: this.#owner.isPrioritized() ? this.#index : 0,
       maxWaitMs: this.#isDrained ? WAIT_MS : 0,
     };
     const outcome = await new Promise<AcquireOutcome>((resolve) => {
-      this.#endWait = acquireWithin({ source, pool, reservation }, request, resolve);
+      this.#endWait = acquireWithinMemoryBudget({ source, pool, reservation }, request, resolve);
     });
     this.#endWait = undefined;
     try {
@@ -186,7 +186,7 @@ export class TopicFeed {
     const { shares, codecs } = this.#deps;
     const owner = this.#owner;
     const lockEndMs = owner.workerClockMs() + lockDurationMs;
-    let room = JOBS_BYTES_AIM;
+    let room = JOB_MESSAGE_TARGET_BYTES;
     for (const acquired of partitions) {
       if (acquired.kind === 'refused') {
         this.#leaveOut(acquired);

@@ -18,7 +18,7 @@ import type { WorkerDeps } from './queue-stream.ts';
 /** A worker has this fraction of the grace period to hear of the new leader of its orphans. */
 const ORPHAN_PART = 1 / 3;
 
-type VouchingDeps = Pick<WorkerDeps, 'clock' | 'partitions' | 'shares'>;
+type KeyOrderGuaranteeDeps = Pick<WorkerDeps, 'clock' | 'partitions' | 'shares'>;
 
 interface Orphan {
   readonly job: CancelledJob;
@@ -30,16 +30,16 @@ interface Orphan {
 
 const NONE: readonly CancelledJob[] = [];
 
-export class Vouching {
+export class KeyOrderGuarantee {
   readonly #holder: ShareMember;
   readonly #graceMs: number;
-  readonly #deps: VouchingDeps;
+  readonly #deps: KeyOrderGuaranteeDeps;
   /** Oldest first. */
   readonly #orphans: Orphan[] = [];
   /** The latest time for which this broker has found that no successor had begun to wait. */
   #sureMs = 0;
 
-  constructor(holder: ShareMember, graceMs: number, deps: VouchingDeps) {
+  constructor(holder: ShareMember, graceMs: number, deps: KeyOrderGuaranteeDeps) {
     this.#holder = holder;
     this.#graceMs = graceMs;
     this.#deps = deps;

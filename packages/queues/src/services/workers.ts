@@ -9,34 +9,34 @@ import type {
   LeaderWorkResponse,
   ReceivedWorkRequest,
 } from '@relevo/client-core/work/leader-messages';
-import type { Component } from '@relevo/node/component';
+import type { NodeComponent } from '@relevo/node/component';
 import { mapStream } from '@relevo/node/peers/mapped-stream';
-import { Revocation } from '@relevo/services/core/caller';
+import { AccessRevokedError } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
-import { Holders } from './holders.ts';
-import { JoinStream } from './join-stream.ts';
-import type { JoinRequest, Joined } from './join-stream.ts';
-import { JoinedPriorities } from './joined-priorities.ts';
-import type { JoinedPrioritiesDeps } from './joined-priorities.ts';
-import { LeaderStream } from './leader-stream.ts';
-import { admitWorker } from './queue-stream.ts';
-import type { QueueCall, QueueStream, Wanted, WorkerDeps } from './queue-stream.ts';
+import { LockHolders } from './holders.ts';
+import { WorkerJoinStream } from './join-stream.ts';
+import type { WorkerJoinRequest, WorkerJoinResponse } from './join-stream.ts';
+import { WorkerPriorities } from './joined-priorities.ts';
+import type { WorkerPrioritiesDeps } from './joined-priorities.ts';
+import { WorkerLeaderStream } from './leader-stream.ts';
+import { authorizeWorker } from './queue-stream.ts';
+import type { QueueCall, QueueStream, WorkerSubscription, WorkerDeps } from './queue-stream.ts';
 
-export class Workers implements Component {
+export class WorkerStreams implements NodeComponent {
   readonly name = 'the workers of queues';
   readonly #deps: WorkerDeps;
-  readonly #holders: Holders;
-  readonly #priorities: JoinedPriorities;
+  readonly #holders: LockHolders;
+  readonly #priorities: WorkerPriorities;
   /**
    * The handlers of the open streams, each with the function that ends its stream with an error.
    */
   readonly #open = new Map<QueueStream<never>, (error: unknown) => void>();
 
   /** `graceMs`: how long a worker keeps its jobs after its stream has broken. */
-  constructor(graceMs: number, deps: JoinedPrioritiesDeps) {
+  constructor(graceMs: number, deps: WorkerPrioritiesDeps) {
     this.#deps = deps;
-    this.#holders = new Holders(graceMs, deps);
-    this.#priorities = new JoinedPriorities(deps);
+    this.#holders = new LockHolders(graceMs, deps);
+    this.#priorities = new WorkerPriorities(deps);
   }
 
   routes(): Route[] {
@@ -47,8 +47,12 @@ export class Workers implements Component {
    * Serves a membership stream, on any broker. The worker is a member of its group until the stream
    * ends.
    */
-  join(caller: Caller, stream: MessageStream<Joined>): StreamEvents<JoinRequest> {
-    return this.serve(caller, stream, (call) => new JoinStream(call, this.#priorities, this.#deps));
+  join(caller: Caller, stream: MessageStream<WorkerJoinResponse>): StreamEvents<WorkerJoinRequest> {
+    return this.serve(
+      caller,
+      stream,
+      (call) => new WorkerJoinStream(call, this.#priorities, this.#deps),
+    );
   }
 
   /** Serves a stream on which a worker gets the jobs of the partitions that this broker leads. */
@@ -59,7 +63,7 @@ export class Workers implements Component {
     return this.serve(
       caller,
       stream,
-      (call) => new LeaderStream(call, this.#holders, this.#priorities, this.#deps),
+      (call) => new WorkerLeaderStream(call, this.#holders, this.#priorities, this.#deps),
     );
   }
 
@@ -79,9 +83,9 @@ export class Workers implements Component {
       stream.cancel(rpcErrorOf(error));
       stop();
     };
-    let admitted: Wanted | undefined;
-    const admit = (wanted: Wanted): void => {
-      admitWorker(this.#deps, caller, wanted);
+    let admitted: WorkerSubscription | undefined;
+    const admit = (wanted: WorkerSubscription): void => {
+      authorizeWorker(this.#deps, caller, wanted);
       admitted = wanted;
     };
     const guarded = (event: () => void): void => {
@@ -106,7 +110,7 @@ export class Workers implements Component {
       onDrain: () => guarded(() => handler.onDrain?.()),
       onHalfClose: () => guarded(() => void handler.finish().then(() => stream.end(), fail)),
       onEnd: (error) => {
-        if (!(error instanceof Revocation) || !this.#open.delete(handler)) return stop();
+        if (!(error instanceof AccessRevokedError) || !this.#open.delete(handler)) return stop();
         // A worker that has lost its rights or login will not come back, so release its jobs now.
         void Promise.allSettled([handler.revoke?.()]).then(() => handler.stop());
       },

@@ -3,7 +3,7 @@
  * of the partitions' priority, reads them, and answers.
  */
 import type { TimerHandle } from '@relevo/base/ports';
-import type { Grant } from '@relevo/coordination/shares/share-partition';
+import type { LockedRecords } from '@relevo/coordination/shares/share-partition';
 import type {
   AcquireOutcome,
   AcquireRefusal,
@@ -11,10 +11,10 @@ import type {
   AcquiredRecords,
 } from '@relevo/node/peers/calls/queues';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
-import { jobsIn } from '../rate/permits.ts';
-import type { Permits } from '../rate/permits.ts';
+import { countJobs } from '../rate/permits.ts';
+import type { PermitGrant } from '../rate/permits.ts';
 import { NO_RECORDS } from './running-share.ts';
-import type { GrantedRecords, RunningShare, Waiter } from './running-share.ts';
+import type { GrantedRecords, RunningSharePartition, AcquireWaiter } from './running-share.ts';
 import type { ShareDeps } from './share-deps.ts';
 
 /**
@@ -24,24 +24,24 @@ import type { ShareDeps } from './share-deps.ts';
 const LOAD_WAIT_MS = 1_000;
 const WAIT_MAX_MS = 5 * 60_000;
 
-export interface Source {
+export interface AcquireSource {
   readonly at: PartitionAddress;
-  readonly share: RunningShare;
+  readonly share: RunningSharePartition;
 }
 
-interface Granted extends Source {
-  readonly grant: Grant;
+interface Granted extends AcquireSource {
+  readonly grant: LockedRecords;
 }
 
-export interface Sources {
-  readonly levels: readonly Source[][];
+export interface AcquireSources {
+  readonly levels: readonly AcquireSource[][];
   readonly refusals: AcquireRefusal[];
 }
 
-export class Acquisition implements Waiter {
+export class PendingAcquire implements AcquireWaiter {
   readonly request: AcquireRequest;
   isDeferred = false;
-  readonly #sources: Sources;
+  readonly #sources: AcquireSources;
   readonly #deps: ShareDeps;
   readonly #done: (outcome: AcquireOutcome) => void;
   #waitsForLoads = true;
@@ -54,7 +54,7 @@ export class Acquisition implements Waiter {
 
   constructor(
     request: AcquireRequest,
-    sources: Sources,
+    sources: AcquireSources,
     deps: ShareDeps,
     done: (outcome: AcquireOutcome) => void,
   ) {
@@ -72,12 +72,12 @@ export class Acquisition implements Waiter {
     this.#after(Math.min(this.request.maxWaitMs, WAIT_MAX_MS), () => (this.#isOverdue = true));
   }
 
-  get shares(): RunningShare[] {
+  get shares(): RunningSharePartition[] {
     return this.#isWaiting ? this.#sources.levels.flat().map(({ share }) => share) : [];
   }
 
   /** Tries to serve the request. A queue with a rate limit locks records only if `permits` are given. */
-  attempt(permits?: Permits): void {
+  attempt(permits?: PermitGrant): void {
     if (!this.#isWaiting) return;
     const throttle = this.#deps.rateLimits.throttleOf(this.request.group);
     const granted = this.#lock(throttle && (permits?.unused ?? 0));
@@ -93,7 +93,7 @@ export class Acquisition implements Waiter {
     }
   }
 
-  abort(share: RunningShare, refusal: Refusal | undefined): void {
+  abort(share: RunningSharePartition, refusal: Refusal | undefined): void {
     const source = this.#sources.levels.flat().find((each) => each.share === share);
     if (this.#isWaiting && source !== undefined) this.#refuse(source.at, refusal);
     this.cancel();
@@ -126,7 +126,7 @@ export class Acquisition implements Waiter {
           share.turn = (level.at(-1)?.share.turn ?? 0) + 1;
         }
         granted.push({ at, share, grant });
-        maxRecords -= jobsIn(grant.ranges);
+        maxRecords -= countJobs(grant.ranges);
         if (maxRecords <= 0) return granted;
       }
       const holdsUp = this.#waitsForLoads && (this.#isOverdue || level !== levels.at(-1));
@@ -136,7 +136,7 @@ export class Acquisition implements Waiter {
     return granted;
   }
 
-  async #deliver(granted: readonly Granted[], permits: Permits | undefined): Promise<void> {
+  async #deliver(granted: readonly Granted[], permits: PermitGrant | undefined): Promise<void> {
     for (const { share, grant } of granted) permits?.use(share, grant.ranges);
     // Some records may be delivered only after the share coordinator has stored their state. Wait
     // for that before reading them from the log, so that they occupy no memory during the wait.

@@ -6,26 +6,26 @@ import type { LowestOffset } from '@relevo/coordination/groups/group-calls';
 import type { RequestOf } from '@relevo/coordination/shard';
 import type { ShareCalls } from '@relevo/coordination/shares/share-calls';
 import { ShareShard } from '@relevo/coordination/shares/share-shard';
-import type { Component } from '@relevo/node/component';
+import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { shareDefaultsOf } from '@relevo/node/config/share-group-config';
 import { Coordinators } from '@relevo/node/coordinators/coordinators';
-import type { CreateGroupsDeps } from '@relevo/node/coordinators/create-groups';
-import { ImageCatalog } from '@relevo/node/coordinators/image-catalog';
+import type { CreateGroupCoordinatorsDeps } from '@relevo/node/coordinators/create-groups';
+import { ImageTopicCatalog } from '@relevo/node/coordinators/image-catalog';
 import {
   MinOffsetSender,
   offsetsOfCoordinators,
 } from '@relevo/node/coordinators/min-offset-sender';
-import { SHARE_SHARDS } from '@relevo/node/peers/calls/share-state';
-import { RateLimits } from '../rate/rate-limits.ts';
+import { SHARE_SHARD_CALL } from '@relevo/node/peers/calls/share-state';
+import { QueueRateLimits } from '../rate/rate-limits.ts';
 import { BatchCache } from './batch-cache.ts';
 import { DeadLetterReminders } from './dead-letter-reminders.ts';
 import { DeadLetterTopics } from './dead-letter-topics.ts';
 import type { DeadLetterTopicsDeps } from './dead-letter-topics.ts';
 import { DeliveryLease } from './delivery-lease.ts';
 import type { DeliveryLeaseDeps } from './delivery-lease.ts';
-import { LedShares } from './led-shares.ts';
-import { ReadTurns } from './read-turns.ts';
+import { SharePartitionManager } from './led-shares.ts';
+import { ReadLimiter } from './read-turns.ts';
 import { ShareAdmin } from './share-admin.ts';
 import type { ShareDeps } from './share-deps.ts';
 import type { ShareIo } from './share-io.ts';
@@ -42,18 +42,18 @@ const ITEM_BYTES = 64;
  */
 const TOMBSTONE_RETENTION_MS = 10 * 60_000;
 
-type CreateSharesDeps = CreateGroupsDeps &
+type CreateSharesDeps = CreateGroupCoordinatorsDeps &
   DeadLetterTopicsDeps &
   DeliveryLeaseDeps &
   Pick<ShareDeps, 'freshness' | 'producerIds' | 'readBytes'>;
 
-export function createShares(
+export function createShareServices(
   config: NodeConfig,
   nodeDeps: CreateSharesDeps,
 ): {
   readonly shares: ShareIo;
   readonly coordinators: ShareDeps['coordinators'];
-  readonly component: Component;
+  readonly component: NodeComponent;
 } {
   const { coordinators, minOffsets } = createCoordinators(config, nodeDeps);
   const defaults = shareDefaultsOf(config);
@@ -64,13 +64,13 @@ export function createShares(
     graceMs: config['group.consumer.disconnect.grace.ms'],
     deliveryLease: new DeliveryLease(config['broker.session.timeout.ms'], nodeDeps),
   };
-  const rateLimits = new RateLimits(brokerId(config['node.id']), common);
+  const rateLimits = new QueueRateLimits(brokerId(config['node.id']), common);
   const deps: ShareDeps = {
     ...common,
     rateLimits,
     lockWatchers: new Set(),
     cache: new BatchCache(),
-    reads: new ReadTurns(nodeDeps),
+    reads: new ReadLimiter(nodeDeps),
     deadLetterTopics: new DeadLetterTopics(nodeDeps),
     shareMetrics: new ShareMetrics(
       nodeDeps.metrics,
@@ -78,7 +78,7 @@ export function createShares(
       () => led.problems,
     ),
   };
-  const led = new LedShares(deps);
+  const led = new SharePartitionManager(deps);
   const admin = new ShareAdmin(brokerId(config['node.id']), led, nodeDeps.brokerCalls, deps);
   const reminders = new DeadLetterReminders(led, nodeDeps.brokerCalls, deps);
   const shares: ShareIo = {
@@ -102,7 +102,7 @@ export function createShares(
     reset: (group, starts) => admin.reset(group, starts),
     delete: (group, topicIds) => admin.delete(group, topicIds),
   };
-  const component: Component = {
+  const component: NodeComponent = {
     name: 'share partitions and their coordinators',
     start: () => minOffsets.start(),
     routes: () => [...rateLimits.routes(), ...admin.routes()],
@@ -128,12 +128,12 @@ function createCoordinators(
   deps: CreateSharesDeps,
 ): { coordinators: Coordinators<ShareCalls, LowestOffset>; minOffsets: MinOffsetSender } {
   const localId = brokerId(config['node.id']);
-  const topics = new ImageCatalog(deps.image);
+  const topics = new ImageTopicCatalog(deps.image);
   const newUuid = (): string => uuidFromBytes(deps.random.bytes(16));
   const noteBytesMax = config['share.coordinator.results.max.bytes'];
   const replicationSetting = 'share.coordinator.state.topic.replication.factor';
   const coordinators = new Coordinators<ShareCalls, LowestOffset>(deps, {
-    call: SHARE_SHARDS,
+    call: SHARE_SHARD_CALL,
     brokerId: localId,
     level: SHARE_GROUPS_LEVEL,
     partitions: config['share.coordinator.state.topic.num.partitions'],

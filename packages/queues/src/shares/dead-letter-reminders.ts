@@ -11,7 +11,7 @@ import type { SharePartitionId } from '@relevo/coordination/shares/share-calls';
 import { PARTITIONS_PER_CALL_MAX } from '@relevo/coordination/shares/share-calls';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
 import { LOAD_SHARES } from '@relevo/node/peers/calls/queues';
-import type { LedShares } from './led-shares.ts';
+import type { SharePartitionManager } from './led-shares.ts';
 import { topicAt } from './partition-leaders.ts';
 import type { ShareDeps } from './share-deps.ts';
 
@@ -24,7 +24,7 @@ export class DeadLetterReminders {
   #timer: TimerHandle | undefined;
   #isStopped = false;
 
-  constructor(shares: LedShares, brokerCalls: BrokerCalls, deps: ShareDeps) {
+  constructor(shares: SharePartitionManager, brokerCalls: BrokerCalls, deps: ShareDeps) {
     this.#deps = deps;
     this.#load = brokerCalls.define(LOAD_SHARES, (ids: readonly SharePartitionId[]) => {
       for (const id of ids) shares.open(id.group, id);

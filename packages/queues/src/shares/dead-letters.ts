@@ -19,7 +19,7 @@ import type { PartitionAddress } from '@relevo/replicas/partition-io';
 import { deadLetterHeaders } from './dead-letter-topics.ts';
 import type { JobReader } from './job-reader.ts';
 import type { ShareDeps } from './share-deps.ts';
-import type { StateStore } from './state-store.ts';
+import type { ShareStateStore } from './state-store.ts';
 
 const BATCH_LETTERS_MAX = 200;
 const BATCH_LETTER_BYTES_MAX = 256 * 1024;
@@ -34,11 +34,11 @@ export interface DeadLetterSource {
   readonly id: SharePartitionId;
   readonly topic: string;
   readonly core: SharePartition;
-  readonly store: StateStore;
+  readonly store: ShareStateStore;
   readonly reader: JobReader;
 }
 
-export class DeadLetters {
+export class DeadLetterWriter {
   readonly #source: DeadLetterSource;
   readonly #deps: ShareDeps;
   /**
@@ -50,7 +50,7 @@ export class DeadLetters {
    * Dead letters up to this source offset are written one per batch. It is set when the dead-letter
    * topic refuses a batch because of one record, to isolate that record.
    */
-  #singlyTo = -1;
+  #unbatchedUpTo = -1;
   /**
    * The next dead-letter batch takes failed jobs from this offset on. It moves past a record that
    * the dead-letter topic refuses, so that later ones are not blocked. When no later ones are left,
@@ -66,7 +66,7 @@ export class DeadLetters {
   }
 
   /**
-   * Whether to call `writeSome`: dead letters are waiting, and no write or back-off is under way.
+   * Whether to call `writeNextBatch`: dead letters are waiting, and no write or back-off is under way.
    */
   get isDue(): boolean {
     return (
@@ -75,7 +75,7 @@ export class DeadLetters {
     );
   }
 
-  async writeSome(): Promise<void> {
+  async writeNextBatch(): Promise<void> {
     this.#notBeforeMs = Infinity;
     try {
       await this.#write();
@@ -142,7 +142,7 @@ export class DeadLetters {
     const all = ranges.filter(({ state }) => state === 'archiving').flatMap(offsetsOf);
     if (all.every((offset) => offset < this.#from)) this.#from = 0;
     const offsets = all.filter((offset) => offset >= this.#from);
-    return offsets.slice(0, (offsets[0] ?? 0) <= this.#singlyTo ? 1 : BATCH_LETTERS_MAX);
+    return offsets.slice(0, (offsets[0] ?? 0) <= this.#unbatchedUpTo ? 1 : BATCH_LETTERS_MAX);
   }
 
   async #build(
@@ -221,7 +221,7 @@ export class DeadLetters {
     const offsets = core.jobs.deadLetters?.offsets ?? [];
     if (BAD_LETTER.includes(code)) {
       const lastOffset = offsets.at(-1) ?? -1;
-      this.#singlyTo = Math.max(this.#singlyTo, lastOffset);
+      this.#unbatchedUpTo = Math.max(this.#unbatchedUpTo, lastOffset);
       if (offsets.length === 1) this.#from = lastOffset + 1;
     }
     if (BAD_LETTER.includes(code) || BAD_PRODUCER.includes(code)) this.#finish([]);

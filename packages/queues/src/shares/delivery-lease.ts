@@ -6,9 +6,13 @@
  */
 import type { Clock } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import { CERTAIN_PART } from '@relevo/node/lifecycle/broker-lifecycle';
+import { NO_FENCING_FRACTION } from '@relevo/node/lifecycle/broker-lifecycle';
 import type { BrokerLifecycle } from '@relevo/node/lifecycle/broker-lifecycle';
-import type { HeldPartition, LedPartition, LogQuery } from '@relevo/replicas/partition-io';
+import type {
+  HostedPartition,
+  LeaderPartitionState,
+  LogQuery,
+} from '@relevo/replicas/partition-io';
 import { topicAt } from './partition-leaders.ts';
 
 export interface DeliveryLeaseDeps {
@@ -20,10 +24,10 @@ export interface DeliveryLeaseDeps {
 export class DeliveryLease {
   readonly durationMs: number;
   readonly #deps: DeliveryLeaseDeps;
-  readonly #electedMs = new WeakMap<HeldPartition, number>();
+  readonly #electedMs = new WeakMap<HostedPartition, number>();
 
   constructor(sessionTimeoutMs: number, deps: DeliveryLeaseDeps) {
-    this.durationMs = sessionTimeoutMs * CERTAIN_PART;
+    this.durationMs = sessionTimeoutMs * NO_FENCING_FRACTION;
     this.#deps = deps;
   }
 
@@ -39,7 +43,7 @@ export class DeliveryLease {
     return Math.max(0, (this.#deps.lifecycle?.metadataAgeMs ?? Infinity) - this.durationMs);
   }
 
-  elected(held: HeldPartition): void {
+  elected(held: HostedPartition): void {
     this.#electedMs.set(held, this.#deps.clock.monotonicMs());
   }
 
@@ -47,7 +51,7 @@ export class DeliveryLease {
    * How long this leader must still wait before it hands out share group records, because the
    * partition's previous leader may hold its lease for handing them out until then.
    */
-  takeoverInMs({ held, leaderEpoch }: LedPartition): number {
+  takeoverInMs({ held, leaderEpoch }: LeaderPartitionState): number {
     const { clock, image } = this.#deps;
     const hasPredecessor = leaderEpoch > 0 && image().brokers.size > 1;
     if (!hasPredecessor) return 0;

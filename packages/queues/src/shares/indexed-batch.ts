@@ -25,7 +25,7 @@ const BATCH_BYTES = 768;
 const INDEX_BYTES = 16;
 
 /** A range of record indexes within a batch: [from, to). */
-export interface Span {
+export interface RecordIndexRange {
   readonly from: number;
   readonly to: number;
 }
@@ -91,12 +91,12 @@ export class IndexedBatch {
     return this.offsets[this.#indexOf(offset)] === offset;
   }
 
-  spanOf({ firstOffset, lastOffset }: OffsetRange): Span {
+  spanOf({ firstOffset, lastOffset }: OffsetRange): RecordIndexRange {
     return { from: this.#indexOf(firstOffset), to: this.#indexOf(lastOffset + 1) };
   }
 
   /** Selects records from the start of `range`, up to the first offset gap or `maxBytes`, but at least one. */
-  runOf(range: OffsetRange, maxBytes: number): Span {
+  runOf(range: OffsetRange, maxBytes: number): RecordIndexRange {
     const all = this.spanOf(range);
     const { from } = all;
     const fits = (to: number): boolean =>
@@ -108,7 +108,7 @@ export class IndexedBatch {
     return { from, to };
   }
 
-  bytesOf({ from, to }: Span): number {
+  bytesOf({ from, to }: RecordIndexRange): number {
     return (this.#positions[to] ?? 0) - (this.#positions[from] ?? 0);
   }
 
@@ -116,15 +116,17 @@ export class IndexedBatch {
    * Returns a batch with only the records of `spans`. Unlike `cut`, it returns the original bytes
    * if the spans cover all records.
    */
-  select(spans: readonly Span[], crc32c: Crc32c): Uint8Array {
-    return countOf(spans) === this.offsets.length ? this.#bytes : this.cut(spans, crc32c);
+  select(spans: readonly RecordIndexRange[], crc32c: Crc32c): Uint8Array {
+    return countRecordsInSpans(spans) === this.offsets.length
+      ? this.#bytes
+      : this.cut(spans, crc32c);
   }
 
   /**
    * Builds an uncompressed copy of the batch with only the records in `spans`. The copy keeps the
    * original's offset range, as after compaction.
    */
-  cut(spans: readonly Span[], crc32c: Crc32c): Uint8Array {
+  cut(spans: readonly RecordIndexRange[], crc32c: Crc32c): Uint8Array {
     const records = this.#decompressed ?? this.#bytes;
     const size = spans.reduce((sum, span) => sum + this.bytesOf(span), BATCH_OVERHEAD);
     const bytes = new Uint8Array(size);
@@ -136,7 +138,7 @@ export class IndexedBatch {
     }
     setInt32(bytes, BATCH_LENGTH_AT, size - LOG_OVERHEAD);
     setInt16(bytes, ATTRIBUTES_AT, this.header.attributes & ~COMPRESSION_MASK);
-    setInt32(bytes, RECORD_COUNT_AT, countOf(spans));
+    setInt32(bytes, RECORD_COUNT_AT, countRecordsInSpans(spans));
     writeCrc(bytes, 0, size, crc32c);
     return bytes;
   }
@@ -150,7 +152,7 @@ export class IndexedBatch {
   }
 }
 
-export const countOf = (spans: readonly Span[]): number =>
+export const countRecordsInSpans = (spans: readonly RecordIndexRange[]): number =>
   spans.reduce((sum, { from, to }) => sum + to - from, 0);
 
 /**

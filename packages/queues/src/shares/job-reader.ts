@@ -4,7 +4,7 @@
  * read of a batch then serves all its jobs that are due in the next seconds.
  */
 import { ApiError } from '@relevo/base/errors';
-import { learnKeys } from '@relevo/coordination/shares/job-intake';
+import { fillKeyHashes } from '@relevo/coordination/shares/job-intake';
 import type { BatchJobs } from '@relevo/coordination/shares/job-intake';
 import { NO_KEY } from '@relevo/coordination/shares/job-window';
 import { only } from '@relevo/coordination/shares/offset-ranges';
@@ -19,8 +19,8 @@ import type { RecordView } from '@relevo/record/records';
 import type { LogQuery } from '@relevo/replicas/partition-io';
 import { CACHE_BYTES_MAX } from './batch-cache.ts';
 import type { CachedBatches } from './batch-cache.ts';
-import { IndexedBatch, countOf } from './indexed-batch.ts';
-import type { Span } from './indexed-batch.ts';
+import { IndexedBatch, countRecordsInSpans } from './indexed-batch.ts';
+import type { RecordIndexRange } from './indexed-batch.ts';
 import { nextTurn } from '@relevo/base/sleep';
 import { nowOf } from './share-deps.ts';
 import type { ShareDeps } from './share-deps.ts';
@@ -36,7 +36,7 @@ const SOON_MS = 20_000;
  */
 type Visitor = (batch: IndexedBatch | undefined, nextOffset: number) => boolean;
 
-export interface Collected {
+export interface CollectedRecords {
   readonly batches: readonly Uint8Array[];
   /** The uncompressed size of the record batches, in bytes. */
   readonly plainBytes: number;
@@ -84,7 +84,7 @@ export class JobReader {
     const { jobs } = this.#core;
     let from = offset;
     return this.#read(offset, SCAN_BYTES, 'committed', (batch, nextOffset) => {
-      learnKeys(jobs, from, batch?.jobs(0) ?? noJobs(nextOffset));
+      fillKeyHashes(jobs, from, batch?.jobs(0) ?? noJobs(nextOffset));
       if (batch !== undefined) this.#keep(batch);
       from = nextOffset;
       return jobs.window.counts.unknownKeys > 0;
@@ -99,11 +99,11 @@ export class JobReader {
     ranges: readonly OffsetRange[],
     maxBytes: number,
     atLeastOne: boolean,
-  ): Promise<Collected> {
-    const parts: { batch: IndexedBatch; spans: Span[] }[] = [];
+  ): Promise<CollectedRecords> {
+    const parts: { batch: IndexedBatch; spans: RecordIndexRange[] }[] = [];
     let room = maxBytes;
     let plainBytes = 0;
-    const upTo = (endOffset: number): Collected => ({
+    const upTo = (endOffset: number): CollectedRecords => ({
       batches: parts.map(({ batch, spans }) => batch.select(spans, this.#deps.crc32c)),
       plainBytes,
       endOffset,
@@ -191,7 +191,7 @@ export class JobReader {
       if (found !== undefined) return true;
       const next = batch?.offsets[batch.spanOf(only(firstOffset)).from] ?? nextOffset;
       if (next > firstOffset)
-        this.#core.missing({ firstOffset, lastOffset: Math.min(lastOffset, next - 1) });
+        this.#core.dropCompacted({ firstOffset, lastOffset: Math.min(lastOffset, next - 1) });
       found = kept?.has(firstOffset) === true ? kept : Math.max(next, firstOffset + 1);
       return true;
     };
@@ -213,7 +213,7 @@ export class JobReader {
 
   #keep(batch: IndexedBatch): IndexedBatch | undefined {
     const spans = this.#needed(batch.header).map((range) => batch.spanOf(range));
-    const count = countOf(spans);
+    const count = countRecordsInSpans(spans);
     if (count === 0) return undefined;
     const { cache, crc32c } = this.#deps;
     const kept =
@@ -241,7 +241,7 @@ export class JobReader {
     if (offset < logStartOffset) return void visit(undefined, logStartOffset);
     const taken: Uint8Array[] = [];
     const allocate = (length: number): Uint8Array => {
-      const bytes = memory.take(length);
+      const bytes = memory.acquire(length);
       taken.push(bytes);
       return bytes;
     };
@@ -284,7 +284,7 @@ export class JobReader {
       const batch = hasJobs ? new IndexedBatch(bytes, header, decompressed) : undefined;
       if (this.#isClosed || !visit(batch, header.nextOffset)) break;
     }
-    for (const bytes of taken) memory.give(bytes);
+    for (const bytes of taken) memory.release(bytes);
   }
 }
 

@@ -3,12 +3,15 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { Refusal } from '@relevo/replicas/partition-io';
 
 /** Whether all brokers let jobs be claimed, postponed and cancelled. */
-export const hasJobsLevel = ({ features }: ClusterImage): boolean =>
+export const supportsJobControl = ({ features }: ClusterImage): boolean =>
   levelOf(features, METADATA_VERSION) >= JOBS_LEVEL;
 
 /** Returns an error if the cluster's feature level is too low for `action`, such as "cancelling a job". */
-export function jobsLevelRefusal(image: ClusterImage, action: string): Refusal | undefined {
-  if (hasJobsLevel(image)) return undefined;
+export function jobControlUnsupportedError(
+  image: ClusterImage,
+  action: string,
+): Refusal | undefined {
+  if (supportsJobControl(image)) return undefined;
   const message = `${action} needs ${METADATA_VERSION} ${JOBS_LEVEL}: upgrade all nodes first`;
   return { code: 'UNSUPPORTED_VERSION', message };
 }

@@ -1,7 +1,7 @@
 /** The share partitions of the partitions that this broker leads. Each is loaded when it is first used. */
 import type { TimerHandle } from '@relevo/base/ports';
 import type { ReportSizes } from '@relevo/base/state-budgets';
-import { refusalByState } from '@relevo/controller/topics/topic-state';
+import { topicStateError } from '@relevo/controller/topics/topic-state';
 import type { ReaderProblem } from '@relevo/domain/reader-report';
 import type {
   AcknowledgeRequest,
@@ -10,13 +10,19 @@ import type {
   AcquireRequest,
   ShareMember,
 } from '@relevo/node/peers/calls/queues';
-import type { HeldPartition, PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
+import type { HostedPartition, PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import { notLeaderRefusal } from '@relevo/replicas/refusals';
-import { Acquisition } from './acquisition.ts';
-import type { Source, Sources } from './acquisition.ts';
-import { hasJobsLevel } from './jobs-level.ts';
+import { PendingAcquire } from './acquisition.ts';
+import type { AcquireSource, AcquireSources } from './acquisition.ts';
+import { supportsJobControl } from './jobs-level.ts';
 import { topicAt } from './partition-leaders.ts';
-import { CLAIM_FIRST, LOADING, NO_LEASE, REVIEW_EVERY_MS, RunningShare } from './running-share.ts';
+import {
+  CLAIM_FIRST_REFUSAL,
+  LOADING_REFUSAL,
+  NO_LEASE_REFUSAL,
+  SHARE_CHECK_INTERVAL_MS,
+  RunningSharePartition,
+} from './running-share.ts';
 import type { ShareDeps } from './share-deps.ts';
 import type { ClaimOutcome, ClaimRequest } from './share-io.ts';
 
@@ -36,20 +42,20 @@ const OVERLOADED: Refusal = {
   message: `this broker serves at most ${SHARES_MAX} share partitions and ${ACQUISITIONS_MAX} waiting requests: try again later, or add brokers`,
 };
 
-export class LedShares {
+export class SharePartitionManager {
   readonly #deps: ShareDeps;
   readonly #reportSizes: ReportSizes;
   /** The share partitions of the current leader epochs, by partition and group. */
-  readonly #shares = new Map<HeldPartition, Map<string, RunningShare>>();
+  readonly #shares = new Map<HostedPartition, Map<string, RunningSharePartition>>();
   /**
    * Share partitions of a leader epoch that has ended, whose members may still acknowledge the
    * records that they have acquired. The key comes from `keyOf`.
    */
-  readonly #ending = new Map<string, RunningShare>();
-  readonly #all = new Set<RunningShare>();
+  readonly #ending = new Map<string, RunningSharePartition>();
+  readonly #all = new Set<RunningSharePartition>();
   /** The share partitions whose epoch has ended in the metadata. They serve until their replicas have changed roles. */
-  #outdated: readonly RunningShare[] = [];
-  readonly #acquisitions = new Set<Acquisition>();
+  #outdated: readonly RunningSharePartition[] = [];
+  readonly #acquisitions = new Set<PendingAcquire>();
   readonly #unwatch: () => void;
   #problems: ReadonlyMap<string, readonly ReaderProblem[]> = new Map();
   #timer: TimerHandle | undefined;
@@ -58,7 +64,7 @@ export class LedShares {
   constructor(deps: ShareDeps) {
     this.#deps = deps;
     this.#reportSizes = deps.stateBudgets.reporter();
-    const unload = (held: HeldPartition): void => {
+    const unload = (held: HostedPartition): void => {
       const message = `the leader of ${held.name} has changed, or its topic was deleted: refresh the metadata`;
       const refusal: Refusal = { code: 'NOT_LEADER_OR_FOLLOWER', message };
       const at = { topicId: held.topicId, partition: held.number };
@@ -79,7 +85,7 @@ export class LedShares {
     });
   }
 
-  get all(): ReadonlySet<RunningShare> {
+  get all(): ReadonlySet<RunningSharePartition> {
     return this.#all;
   }
 
@@ -101,14 +107,14 @@ export class LedShares {
 
   async start(group: string, at: PartitionAddress): Promise<boolean> {
     const share = this.open(group, at);
-    if (!(share instanceof RunningShare)) return false;
+    if (!(share instanceof RunningSharePartition)) return false;
     share.usedByMember();
     await share.loaded;
     return share.jobs !== undefined;
   }
 
   acquire(request: AcquireRequest, done: (outcome: AcquireOutcome) => void): () => void {
-    const acquisition = new Acquisition(
+    const acquisition = new PendingAcquire(
       request,
       this.#sourcesOf(request),
       this.#deps,
@@ -133,7 +139,8 @@ export class LedShares {
     if (ending?.finishes(request) === true) return ending.acknowledge(request, done);
     const led = this.#deps.partitions.led(at);
     if (led === undefined) return done(this.#notLeaderRefusal(at));
-    if (request.canClaim === true && hasJobsLevel(this.#deps.image())) return done(CLAIM_FIRST);
+    if (request.canClaim === true && supportsJobControl(this.#deps.image()))
+      return done(CLAIM_FIRST_REFUSAL);
     const message = `${led.held.name}: the member holds no records here. Locks end when the leader changes or the group is reset; unfinished jobs are delivered again`;
     done(acknowledgements.length === 0 ? undefined : { code: 'INVALID_RECORD_STATE', message });
   }
@@ -141,12 +148,12 @@ export class LedShares {
   claim(request: ClaimRequest, done: (outcome: ClaimOutcome) => void): void {
     const { group, at } = request;
     const answer = (outcome: ClaimOutcome): void => {
-      if (!('code' in outcome) || outcome === LOADING) return done(outcome);
+      if (!('code' in outcome) || outcome === LOADING_REFUSAL) return done(outcome);
       const code = this.#vouchesFor(request) ? 'LEADER_NOT_AVAILABLE' : 'NOT_LEADER_OR_FOLLOWER';
       done({ code, message: outcome.message });
     };
     const share = this.#holdOn(at, 'take jobs') ?? this.open(group, at);
-    if (share instanceof RunningShare) void share.claim(request, answer);
+    if (share instanceof RunningSharePartition) void share.claim(request, answer);
     else answer(share);
   }
 
@@ -177,27 +184,27 @@ export class LedShares {
     for (const groups of this.#shares.values()) groups.get(group)?.releaseAll(member);
   }
 
-  find(group: string, at: PartitionAddress): RunningShare | undefined {
+  find(group: string, at: PartitionAddress): RunningSharePartition | undefined {
     const led = this.#deps.partitions.led(at);
     return led && this.#shares.get(led.held)?.get(group);
   }
 
   /** Finds the share partition, or starts to load it. */
-  open(group: string, at: PartitionAddress): RunningShare | Refusal {
+  open(group: string, at: PartitionAddress): RunningSharePartition | Refusal {
     const { partitions, image } = this.#deps;
     if (this.#isStopped) return STOPPING;
     const led = partitions.led(at);
     if (led === undefined) return this.#notLeaderRefusal(at);
-    if (!partitions.hasLease()) return NO_LEASE;
-    const groups = this.#shares.get(led.held) ?? new Map<string, RunningShare>();
-    const known = groups.get(group) ?? groupRefusal(group);
+    if (!partitions.hasLease()) return NO_LEASE_REFUSAL;
+    const groups = this.#shares.get(led.held) ?? new Map<string, RunningSharePartition>();
+    const known = groups.get(group) ?? groupNameRefusal(group);
     if (known !== undefined) return known;
     if (this.#all.size >= SHARES_MAX) return OVERLOADED;
     if (topicAt(image(), at)?.internal === true) {
       const message = `"${led.held.topic}" is an internal topic: read it with a plain consumer, not a share group`;
       return { code: 'INVALID_TOPIC_EXCEPTION', message };
     }
-    const share = new RunningShare(group, led, this.#deps, () => {
+    const share = new RunningSharePartition(group, led, this.#deps, () => {
       this.#all.delete(share);
       groups.delete(group);
       if (groups.size === 0 && this.#shares.get(led.held) === groups) this.#shares.delete(led.held);
@@ -224,24 +231,25 @@ export class LedShares {
    */
   #notLeaderRefusal(at: PartitionAddress): Refusal {
     const { partitions, image } = this.#deps;
-    return partitions.hasLease() ? notLeaderRefusal(image(), at, undefined) : NO_LEASE;
+    return partitions.hasLease() ? notLeaderRefusal(image(), at, undefined) : NO_LEASE_REFUSAL;
   }
 
   #holdOn({ topicId }: PartitionAddress, action: string): Refusal | undefined {
-    return refusalByState(this.#deps.image(), topicId, 'progress', action);
+    return topicStateError(this.#deps.image(), topicId, 'progress', action);
   }
 
-  #sourcesOf({ group, partitions }: AcquireRequest): Sources {
+  #sourcesOf({ group, partitions }: AcquireRequest): AcquireSources {
     const refusals: AcquireRefusal[] = [];
-    const seen = new Set<RunningShare>();
+    const seen = new Set<RunningSharePartition>();
     const levels = partitions.map((level) => {
-      const sources: Source[] = [];
+      const sources: AcquireSource[] = [];
       for (const at of level) {
         const share =
           this.#acquisitions.size < ACQUISITIONS_MAX
             ? (this.#holdOn(at, 'take jobs') ?? this.open(group, at))
             : OVERLOADED;
-        if (!(share instanceof RunningShare)) refusals.push({ ...share, kind: 'refused', at });
+        if (!(share instanceof RunningSharePartition))
+          refusals.push({ ...share, kind: 'refused', at });
         else if (!seen.has(share)) {
           seen.add(share);
           sources.push({ at, share });
@@ -266,7 +274,7 @@ export class LedShares {
   }
 
   #reviewLater(): void {
-    this.#timer ??= this.#deps.timers.after(REVIEW_EVERY_MS, () => {
+    this.#timer ??= this.#deps.timers.after(SHARE_CHECK_INTERVAL_MS, () => {
       this.#timer = undefined;
       for (const share of this.#all) share.review();
       this.#problems = this.#findProblems();
@@ -285,7 +293,7 @@ export class LedShares {
 const keyOf = (group: string, { topicId, partition }: PartitionAddress): string =>
   `${topicId} ${partition} ${group}`;
 
-export function groupRefusal({ length }: string): Refusal | undefined {
+export function groupNameRefusal({ length }: string): Refusal | undefined {
   if (length > 0 && length <= GROUP_LENGTH_MAX) return undefined;
   const message = `the group id has ${length} characters: use 1 to ${GROUP_LENGTH_MAX}`;
   return { code: 'INVALID_GROUP_ID', message };

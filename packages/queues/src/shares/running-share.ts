@@ -12,16 +12,16 @@ import type { TimerHandle } from '@relevo/base/ports';
 import { nextTurn, sleep } from '@relevo/base/sleep';
 import type { ClaimedJob } from '@relevo/client-core/work/leader-messages';
 import type { ShareSettings } from '@relevo/controller/settings/group-config';
-import { refusalByState } from '@relevo/controller/topics/topic-state';
-import { choose } from '@relevo/coordination/shares/job-choice';
-import type { Demand } from '@relevo/coordination/shares/job-choice';
+import { topicStateError } from '@relevo/controller/topics/topic-state';
+import { chooseJobs } from '@relevo/coordination/shares/job-choice';
+import type { JobDemand } from '@relevo/coordination/shares/job-choice';
 import type {
   JobEvent,
   OpenedState,
   SharePartitionId,
 } from '@relevo/coordination/shares/share-calls';
 import { SharePartition } from '@relevo/coordination/shares/share-partition';
-import type { Grant } from '@relevo/coordination/shares/share-partition';
+import type { LockedRecords } from '@relevo/coordination/shares/share-partition';
 import type {
   Acknowledgement,
   AcquiredRange,
@@ -29,22 +29,27 @@ import type {
 } from '@relevo/coordination/shares/share-types';
 import { StallWatch } from '@relevo/coordination/shares/stall-watch';
 import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
-import { isFenced, retrying } from '@relevo/node/coordinators/retries';
+import { isFenced, retryWhile } from '@relevo/node/coordinators/retries';
 import type { AcknowledgeRequest } from '@relevo/node/peers/calls/queues';
-import type { EpochOutcome, LedPartition, LogQuery, Refusal } from '@relevo/replicas/partition-io';
-import { jobsIn } from '../rate/permits.ts';
-import { DeadLetters } from './dead-letters.ts';
+import type {
+  EpochOutcome,
+  LeaderPartitionState,
+  LogQuery,
+  Refusal,
+} from '@relevo/replicas/partition-io';
+import { countJobs } from '../rate/permits.ts';
+import { DeadLetterWriter } from './dead-letters.ts';
 import { JobReader } from './job-reader.ts';
-import { hasJobsLevel } from './jobs-level.ts';
+import { supportsJobControl } from './jobs-level.ts';
 import { topicAt } from './partition-leaders.ts';
 import { nowOf } from './share-deps.ts';
 import type { ShareDeps } from './share-deps.ts';
 import type { ClaimOutcome, ClaimRequest } from './share-io.ts';
-import { firstOffsetOf, readLimitOf, rulesOf } from './share-settings.ts';
-import { StateStore } from './state-store.ts';
+import { initialShareOffset, readIsolationOf, shareDeliveryRules } from './share-settings.ts';
+import { ShareStateStore } from './state-store.ts';
 
 /** How often `review` must be called. */
-export const REVIEW_EVERY_MS = 250;
+export const SHARE_CHECK_INTERVAL_MS = 250;
 /** Jobs that become due within this time share one delivery and one write of the state. */
 const TICK_GAP_MS = 10;
 const LOAD_TIMEOUT_MS = 10_000;
@@ -57,12 +62,12 @@ const IDLE_MS = 5 * 60_000;
 const KEY_BYTES_MAX = 1_024;
 
 /** A request that waits for records. */
-export interface Waiter {
+export interface AcquireWaiter {
   /** Whether the request waits for a share partition that is still loading its state or reading its log. */
   readonly isDeferred: boolean;
   attempt(): void;
   /** Ends the waiting request, which `share` cannot serve. If there is no error (`refusal`), the member may retry. */
-  abort(share: RunningShare, refusal: Refusal | undefined): void;
+  abort(share: RunningSharePartition, refusal: Refusal | undefined): void;
 }
 
 export interface GrantedRecords {
@@ -79,9 +84,9 @@ export const NO_RECORDS: GrantedRecords = {
   endOffset: 0,
 };
 
-export class RunningShare {
+export class RunningSharePartition {
   /** The requests that wait for records, longest waiting first. */
-  readonly waiters: Set<Waiter> = new Set();
+  readonly waiters: Set<AcquireWaiter> = new Set();
   /** Resolves when the share partition has loaded its state or has closed, with an error if loading failed. */
   readonly loaded: Promise<Refusal | undefined>;
   /**
@@ -96,9 +101,9 @@ export class RunningShare {
   readonly #deps: ShareDeps;
   readonly #onClosed: () => void;
   readonly #core: SharePartition;
-  readonly #store: StateStore;
+  readonly #store: ShareStateStore;
   readonly #reader: JobReader;
-  readonly #deadLetters: DeadLetters;
+  readonly #deadLetters: DeadLetterWriter;
   readonly #stallWatch = new StallWatch();
   #settings: ShareSettings;
   #state: 'loading' | 'serving' | 'ending' | 'closed' = 'loading';
@@ -106,7 +111,7 @@ export class RunningShare {
    * The monotonic time from which the next leader may open the share state, and fence this leader.
    */
   #takeoverMs = Infinity;
-  #whyClosed: Refusal | undefined;
+  #closeReason: Refusal | undefined;
   /** The state of reading jobs from the log. A failed read is retried at the next periodic check (`review`). */
   #reading: 'idle' | 'busy' | 'failed' = 'idle';
   /**
@@ -119,7 +124,7 @@ export class RunningShare {
   #tickedMs = -Infinity;
   #timerMs = Infinity;
 
-  constructor(group: string, led: LedPartition, deps: ShareDeps, onClosed: () => void) {
+  constructor(group: string, led: LeaderPartitionState, deps: ShareDeps, onClosed: () => void) {
     const { held, leaderEpoch } = led;
     const id = { group, topicId: held.topicId, partition: held.number, leaderEpoch };
     this.#id = id;
@@ -129,18 +134,18 @@ export class RunningShare {
     this.#usedMs = deps.clock.monotonicMs();
     this.#settings = deps.settingsOf(group);
     const core = new SharePartition(
-      rulesOf(this.#settings),
+      shareDeliveryRules(this.#settings),
       (outcome, records) => deps.shareMetrics.count(outcome, records),
       deps.random,
     );
     this.#core = core;
-    this.#store = new StateStore(id, core.jobs, deps, {
+    this.#store = new ShareStateStore(id, core.jobs, deps, {
       writing: (events) => this.#logFailed(events),
       written: this.advance,
       failed: this.#failed,
     });
     this.#reader = new JobReader(id, core, deps);
-    this.#deadLetters = new DeadLetters(
+    this.#deadLetters = new DeadLetterWriter(
       { id, topic: held.topic, core, store: this.#store, reader: this.#reader },
       deps,
     );
@@ -200,7 +205,7 @@ export class RunningShare {
     this.#usedMs = this.#deps.clock.monotonicMs();
   }
 
-  addWaiter(waiter: Waiter): void {
+  addWaiter(waiter: AcquireWaiter): void {
     this.usedByMember();
     this.waiters.add(waiter);
   }
@@ -209,10 +214,11 @@ export class RunningShare {
    * Locks available records for a member. The caller must then read them with `recordsOf`, and hand
    * them over with `deliver`.
    */
-  acquire(demand: Omit<Demand, 'highWatermark'>, canClaim = false): Grant | undefined {
+  acquire(demand: Omit<JobDemand, 'highWatermark'>, canClaim = false): LockedRecords | undefined {
     const led = this.#led();
     if (led === undefined || !this.#isOpenToMembers) return undefined;
-    const claimEpoch = canClaim && hasJobsLevel(this.#deps.image()) ? led.leaderEpoch : undefined;
+    const claimEpoch =
+      canClaim && supportsJobControl(this.#deps.image()) ? led.leaderEpoch : undefined;
     const grant = this.#core.acquire(
       { ...demand, claimEpoch, highWatermark: led.highWatermark },
       nowOf(this.#deps),
@@ -230,10 +236,16 @@ export class RunningShare {
     const led = this.#core.mayDeliver && this.#isOpenToMembers ? this.#led() : undefined;
     if (led === undefined) return 0;
     const demand = { member, maxRecords, isStrict: true, highWatermark: led.highWatermark };
-    return jobsIn(choose(this.#core.jobs, demand, rulesOf(this.#settings)).ranges);
+    return countJobs(
+      chooseJobs(this.#core.jobs, demand, shareDeliveryRules(this.#settings)).ranges,
+    );
   }
 
-  async recordsOf(grant: Grant, maxBytes: number, atLeastOne: boolean): Promise<GrantedRecords> {
+  async recordsOf(
+    grant: LockedRecords,
+    maxBytes: number,
+    atLeastOne: boolean,
+  ): Promise<GrantedRecords> {
     try {
       const { batches, ...rest } = await this.#reader.collect(grant.ranges, maxBytes, atLeastOne);
       const [first] = batches;
@@ -247,7 +259,7 @@ export class RunningShare {
    * Marks the acquired records below `endOffset` as delivered, which starts their lock timeout, and
    * returns them. The rest of `grant` becomes available again.
    */
-  deliver(grant: Grant, endOffset: number): AcquiredRange[] {
+  deliver(grant: LockedRecords, endOffset: number): AcquiredRange[] {
     if (this.#state !== 'serving') return [];
     // Check again that this broker's leader lease has not expired (invariant P7): the process may
     // have been frozen since the records were locked, and another broker may lead now.
@@ -280,7 +292,7 @@ export class RunningShare {
     done: (refusal: Refusal | undefined) => void,
   ): void {
     const { jobs } = this.#core;
-    if (canClaim && jobs.claimants.awaits(member)) return done(CLAIM_FIRST);
+    if (canClaim && jobs.claimants.awaits(member)) return done(CLAIM_FIRST_REFUSAL);
     // Workers over HTTP or Kafka's protocol, and older SDKs, can learn of a cancellation only by a refused renewal.
     if (
       !canClaim &&
@@ -292,11 +304,11 @@ export class RunningShare {
     // which must not extend a lock while the new leader hands out jobs with the same key.
     const needsWrite =
       this.#settings.ordering === 'key' || acknowledgements.some(({ type }) => type !== 'renew');
-    if (!needsWrite && !this.#deps.partitions.hasLease()) return done(NO_LEASE);
+    if (!needsWrite && !this.#deps.partitions.hasLease()) return done(NO_LEASE_REFUSAL);
     // A worker that ends a cancelled job must hear of that before the outcome, or it would report the job as failed.
     for (const { type, firstOffset } of acknowledgements)
       if ((type === 'release' || type === 'reject') && jobs.isCancelled(firstOffset))
-        this.#tellCancelled([firstOffset]);
+        this.#notifyCancelled([firstOffset]);
     const refusal = this.#store.isFull
       ? STORE_FULL
       : this.#core.acknowledge(member, acknowledgements, nowOf(this.#deps));
@@ -321,7 +333,7 @@ export class RunningShare {
     // delivery lease proves that, and so does a write that the share coordinator accepts.
     const isInDoubt = jobs.length > 0 && !deliveryLease.isHeld(at);
     if (at.leaderEpoch !== this.leaderEpoch) return done(CANNOT_DECIDE);
-    if (this.#state !== 'serving') return done(isInDoubt ? CANNOT_DECIDE : LOADING);
+    if (this.#state !== 'serving') return done(isInDoubt ? CANNOT_DECIDE : LOADING_REFUSAL);
     const epochs = [...new Set(jobs.map(({ leaderEpoch }) => leaderEpoch))];
     const decide = (ends: readonly EpochOutcome[]): ClaimOutcome => {
       if (this.#state !== 'serving' || !partitions.hasLease()) return CANNOT_DECIDE;
@@ -366,7 +378,7 @@ export class RunningShare {
     const refusal = this.#hold ?? (isReady ? undefined : CANNOT_DECIDE);
     if (refusal !== undefined) throw new ApiError(refusal.code, refusal.message);
     const isNew = this.#core.cancel(offset);
-    this.#store.whenStored(() => this.#tellCancelled([offset]));
+    this.#store.whenStored(() => this.#notifyCancelled([offset]));
     this.advance();
     return isNew;
   }
@@ -392,7 +404,7 @@ export class RunningShare {
     const settings = this.#deps.settingsOf(this.#id.group);
     if (settings === this.#settings) return;
     this.#settings = settings;
-    this.#core.configure(rulesOf(settings));
+    this.#core.configure(shareDeliveryRules(settings));
     this.advance();
   }
 
@@ -408,10 +420,10 @@ export class RunningShare {
       this.close(refusal);
       return false;
     }
-    this.#tellOrphaned();
+    this.#notifyOrphaned();
     this.#state = 'ending';
     this.#takeoverMs = this.#deps.clock.monotonicMs() + this.#deps.deliveryLease.durationMs;
-    this.#whyClosed = refusal;
+    this.#closeReason = refusal;
     this.#timer?.cancel();
     this.#abortWaiters(refusal);
     return true;
@@ -421,29 +433,33 @@ export class RunningShare {
     if (this.#state === 'ending') {
       this.#store.flush();
       const untilMs = this.#takeoverMs + (this.#store.isStored ? 0 : LAST_WRITE_MS);
-      if (this.#deps.clock.monotonicMs() >= untilMs) this.close(this.#whyClosed);
+      if (this.#deps.clock.monotonicMs() >= untilMs) this.close(this.#closeReason);
     }
     if (this.#state !== 'serving') return;
     const { acquired, archiving } = this.#core.jobs.window.counts;
     const isUsed = this.waiters.size + acquired + archiving > 0 || !this.#store.isStored;
     if (!isUsed && this.#deps.clock.monotonicMs() - this.#usedMs > IDLE_MS) return this.close();
     if (this.#reading === 'failed') this.#reading = 'idle';
-    if (!this.#deps.partitions.hasLease()) this.#abortWaiters(NO_LEASE);
+    if (!this.#deps.partitions.hasLease()) this.#abortWaiters(NO_LEASE_REFUSAL);
     if (this.waiters.size > 0 && this.#hold !== undefined) this.#abortWaiters(this.#hold);
     this.#store.review();
     this.#core.jobs.claimants.removeIdle(this.#deps.clock.monotonicMs());
-    this.#tellCancelled(this.#core.jobs.cancelledInReach());
+    this.#notifyCancelled(this.#core.jobs.cancelledInReach());
     this.#readAhead();
     this.advance();
     if (this.#isMeantToDeliver)
-      this.#stallWatch.look(this.#core.jobs, rulesOf(this.#settings), nowOf(this.#deps));
+      this.#stallWatch.refresh(
+        this.#core.jobs,
+        shareDeliveryRules(this.#settings),
+        nowOf(this.#deps),
+      );
   }
 
   close(refusal?: Refusal): void {
     if (this.#state === 'closed') return;
-    this.#tellOrphaned();
+    this.#notifyOrphaned();
     this.#state = 'closed';
-    this.#whyClosed = refusal;
+    this.#closeReason = refusal;
     this.#timer?.cancel();
     this.#onClosed();
     this.#reader.close();
@@ -469,15 +485,15 @@ export class RunningShare {
     if (state === undefined && this.#hasMembers) {
       // Look up the start offset before calling the share coordinator, which may be slow to start.
       // Otherwise the reset policy `latest` would skip the records produced during that wait.
-      const offset = await retrying(deps, shouldContinue, () =>
-        firstOffsetOf(this.#id.group, this.#id, deps),
+      const offset = await retryWhile(deps, shouldContinue, () =>
+        initialShareOffset(this.#id.group, this.#id, deps),
       );
       state = await open(offset);
     }
     const led = deps.partitions.led(this.#id);
     if (this.#state !== 'loading' || state === undefined || led === undefined) {
       this.close();
-      return this.#whyClosed;
+      return this.#closeReason;
     }
     this.#core.restore(
       state,
@@ -490,7 +506,7 @@ export class RunningShare {
     return undefined;
   }
 
-  #tellCancelled(offsets: readonly number[]): void {
+  #notifyCancelled(offsets: readonly number[]): void {
     const { group, topicId, partition } = this.#id;
     for (const offset of offsets) {
       const member = this.jobs?.window.find(offset)?.member;
@@ -501,7 +517,7 @@ export class RunningShare {
   }
 
   /** Reports the running jobs whose keys the next share partition will hand out, unless they are claimed there. */
-  #tellOrphaned(): void {
+  #notifyOrphaned(): void {
     if (this.#settings.ordering !== 'key') return;
     const { group, topicId, partition } = this.#id;
     for (const { member, firstOffset, lastOffset } of this.jobs?.window.ranges ?? []) {
@@ -525,7 +541,7 @@ export class RunningShare {
   }
 
   get #hold(): Refusal | undefined {
-    return refusalByState(this.#deps.image(), this.#id.topicId, 'progress', 'take jobs');
+    return topicStateError(this.#deps.image(), this.#id.topicId, 'progress', 'take jobs');
   }
 
   get #isMeantToDeliver(): boolean {
@@ -541,9 +557,9 @@ export class RunningShare {
    * Returns the leader's state of the underlying topic partition, or undefined unless this share
    * partition is serving. Also drops the jobs whose records are below the log start offset.
    */
-  #led(): LedPartition | undefined {
+  #led(): LeaderPartitionState | undefined {
     const led = this.#state === 'serving' ? this.#deps.partitions.led(this.#id) : undefined;
-    const deleted = led === undefined ? 0 : this.#core.logStartsAt(led.logStartOffset);
+    const deleted = led === undefined ? 0 : this.#core.onLogStartAdvanced(led.logStartOffset);
     if (deleted > 0) {
       this.#deps.logger.warn('records were deleted before a share group had finished them', {
         group: this.#id.group,
@@ -558,7 +574,8 @@ export class RunningShare {
   #startWork(): void {
     if (this.#hold !== undefined) return;
     if (this.#reading === 'idle' && this.#nextRead() !== undefined) void this.#read();
-    if (this.#deadLetters.isDue) this.#deadLetters.writeSome().then(this.advance, this.#failed);
+    if (this.#deadLetters.isDue)
+      this.#deadLetters.writeNextBatch().then(this.advance, this.#failed);
     this.#store.flush();
     const now = nowOf(this.#deps);
     const nextMs = this.#core.nextDeadlineMs(now);
@@ -567,7 +584,7 @@ export class RunningShare {
     const waitMs = Math.max(1, deadlineMs - now.monotonicMs);
     // Only a near deadline gets a timer. A distant one is computed again by the periodic `review`,
     // so that a jump of the wall clock does not delay jobs.
-    if (waitMs > 2 * REVIEW_EVERY_MS || deadlineMs + 1 >= this.#timerMs) return;
+    if (waitMs > 2 * SHARE_CHECK_INTERVAL_MS || deadlineMs + 1 >= this.#timerMs) return;
     this.#timer?.cancel();
     this.#timerMs = deadlineMs;
     this.#timer = this.#deps.timers.after(waitMs, () => this.#tick());
@@ -589,9 +606,9 @@ export class RunningShare {
       return offset < led.highWatermark
         ? () => this.#deps.reads.run(() => this.#reader.readKeys(offset))
         : undefined;
-    const upTo = readLimitOf(this.#settings);
+    const upTo = readIsolationOf(this.#settings);
     const end = upTo === 'stable' ? led.lastStableOffset : led.highWatermark;
-    return this.#core.jobs.endOffset < end && this.#core.wantsMore
+    return this.#core.jobs.endOffset < end && this.#core.needsMoreJobs
       ? () => this.#deps.reads.run(() => this.#reader.scan(upTo))
       : undefined;
   }
@@ -657,17 +674,17 @@ export class RunningShare {
   };
 }
 
-export const NO_LEASE: Refusal = {
+export const NO_LEASE_REFUSAL: Refusal = {
   code: 'NOT_LEADER_OR_FOLLOWER',
   message: 'this broker has lost contact with the controllers: refresh the metadata and try again',
 };
 
-export const CLAIM_FIRST: Refusal = {
+export const CLAIM_FIRST_REFUSAL: Refusal = {
   code: 'NOT_LEADER_OR_FOLLOWER',
   message: 'the leader of the partition has changed, and the worker has not claimed its jobs yet',
 };
 
-export const LOADING: Refusal = {
+export const LOADING_REFUSAL: Refusal = {
   code: 'COORDINATOR_LOAD_IN_PROGRESS',
   message: 'the new leader is loading the state of the queue',
 };

@@ -14,21 +14,21 @@ import type {
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
 import { FINISHED_STATES } from '@relevo/domain/queue-headers';
-import { retrying } from '@relevo/node/coordinators/retries';
+import { retryWhile } from '@relevo/node/coordinators/retries';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
 import type {
-  LeaderView,
+  ShareLeaderView,
   PeekedJob,
   SharePartitionDescription,
   ShareQuery,
 } from '@relevo/node/peers/calls/queues';
 import { INSPECT_SHARE, UNLOAD_SHARE } from '@relevo/node/peers/calls/queues';
-import { linksRoute, sendLinks } from '@relevo/node/peers/copy-link-calls';
+import { jobCopyLinksRoute, sendJobCopyLinks } from '@relevo/node/peers/copy-link-calls';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
-import { groupRefusal } from './led-shares.ts';
-import type { LedShares } from './led-shares.ts';
+import { groupNameRefusal } from './led-shares.ts';
+import type { SharePartitionManager } from './led-shares.ts';
 import { leaderOf, topicAt } from './partition-leaders.ts';
-import { RunningShare } from './running-share.ts';
+import { RunningSharePartition } from './running-share.ts';
 import type { ShareDeps } from './share-deps.ts';
 import type { JobSelection, ShareStart } from './share-io.ts';
 
@@ -42,13 +42,18 @@ const UNKNOWN_JOB: JobStatus = { state: 'unknown', deliveryCount: 0 };
 /** Inspects, resets and deletes the state of share groups. See `ShareIo` for the methods. */
 export class ShareAdmin {
   readonly #localId: BrokerId;
-  readonly #shares: LedShares;
+  readonly #shares: SharePartitionManager;
   readonly #deps: ShareDeps;
   readonly #brokerCalls: BrokerCalls;
-  readonly #inspect: BrokerCall<ShareQuery, LeaderView>;
+  readonly #inspect: BrokerCall<ShareQuery, ShareLeaderView>;
   readonly #unload: BrokerCall<SharePartitionId, null>;
 
-  constructor(localId: BrokerId, shares: LedShares, brokerCalls: BrokerCalls, deps: ShareDeps) {
+  constructor(
+    localId: BrokerId,
+    shares: SharePartitionManager,
+    brokerCalls: BrokerCalls,
+    deps: ShareDeps,
+  ) {
     this.#localId = localId;
     this.#shares = shares;
     this.#deps = deps;
@@ -124,12 +129,12 @@ export class ShareAdmin {
       const { brokerId } = await coordinators.locate(links.group);
       return brokerId === this.#localId
         ? this.#linkHere(links)
-        : sendLinks(this.#brokerCalls, brokerId, links);
+        : sendJobCopyLinks(this.#brokerCalls, brokerId, links);
     });
   }
 
   routes(): Route[] {
-    return [linksRoute((links) => this.#linkHere(links))];
+    return [jobCopyLinksRoute((links) => this.#linkHere(links))];
   }
 
   #linkHere(links: CopyLinks): Promise<null> {
@@ -137,19 +142,19 @@ export class ShareAdmin {
   }
 
   async reset(group: string, all: readonly ShareStart[]): Promise<void> {
-    throwIfRefused(groupRefusal(group));
+    throwIfRefused(groupNameRefusal(group));
     for (const { startOffset } of all) checkOffset(startOffset);
     for (let from = 0; from < all.length; from += PARTITIONS_PER_CALL_MAX) {
       const starts = all.slice(from, from + PARTITIONS_PER_CALL_MAX);
       await this.#call(group, 'reset', { group, starts });
-      await this.#tellLeaders(group, starts);
+      await this.#unloadAtLeaders(group, starts);
     }
   }
 
   async delete(group: string, topicIds?: readonly string[]): Promise<void> {
     for (let hasMore = await this.#hasState(); hasMore;) {
       const deleted = await this.#call(group, 'delete', { group, topicIds });
-      await this.#tellLeaders(group, deleted);
+      await this.#unloadAtLeaders(group, deleted);
       hasMore = deleted.length === PARTITIONS_PER_CALL_MAX;
     }
   }
@@ -217,9 +222,9 @@ export class ShareAdmin {
     return found;
   }
 
-  async #inspectHere(question: ShareQuery): Promise<LeaderView> {
+  async #inspectHere(question: ShareQuery): Promise<ShareLeaderView> {
     const share = this.#shares.open(question.group, question);
-    if (!(share instanceof RunningShare)) throw new ApiError(share.code, share.message);
+    if (!(share instanceof RunningSharePartition)) throw new ApiError(share.code, share.message);
     const cancelled = question.cancels === true ? question.offset : undefined;
     if (cancelled !== undefined) share.usedByMember();
     throwIfRefused(await share.loaded);
@@ -242,7 +247,7 @@ export class ShareAdmin {
    * Tells the leaders to unload these share partitions after a reset or deletion. A leader that
    * misses this call finds out when it next contacts the share coordinator.
    */
-  async #tellLeaders(group: string, partitions: readonly PartitionAddress[]): Promise<void> {
+  async #unloadAtLeaders(group: string, partitions: readonly PartitionAddress[]): Promise<void> {
     await Promise.all(
       partitions.map((at) => this.#ask(this.#unload, idOf(group, at)).catch(ignoreApiError)),
     );
@@ -266,7 +271,7 @@ export class ShareAdmin {
   #withRetries<Result>(call: () => Promise<Result>): Promise<Result> {
     const { clock } = this.#deps;
     const untilMs = clock.monotonicMs() + RETRY_TIMEOUT_MS;
-    return retrying(this.#deps, () => clock.monotonicMs() < untilMs, call);
+    return retryWhile(this.#deps, () => clock.monotonicMs() < untilMs, call);
   }
 }
 
@@ -274,7 +279,7 @@ function viewOf(
   jobs: UnfinishedJobs,
   { offset: asked, offsets: several, limit = 0, from, state }: ShareQuery,
   highWatermark: number,
-): LeaderView {
+): ShareLeaderView {
   const offsets =
     several ??
     (asked === undefined

@@ -9,11 +9,11 @@ import type { Coordinators } from '@relevo/node/coordinators/coordinators';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
-import type { RateLimits } from '../rate/rate-limits.ts';
+import type { QueueRateLimits } from '../rate/rate-limits.ts';
 import type { BatchCache } from './batch-cache.ts';
 import type { DeadLetterTopics } from './dead-letter-topics.ts';
 import type { DeliveryLease } from './delivery-lease.ts';
-import type { ReadTurns } from './read-turns.ts';
+import type { ReadLimiter } from './read-turns.ts';
 import type { LockWatcher } from './share-io.ts';
 import type { ShareMetrics } from './share-metrics.ts';
 
@@ -38,10 +38,10 @@ export interface ShareDeps extends Pick<
    */
   readonly graceMs: number;
   readonly deliveryLease: DeliveryLease;
-  readonly rateLimits: RateLimits;
+  readonly rateLimits: QueueRateLimits;
   readonly lockWatchers: Set<LockWatcher>;
   readonly cache: BatchCache;
-  readonly reads: ReadTurns;
+  readonly reads: ReadLimiter;
   /** Returns the byte limit for the records in one fetch response. It is lower while memory is short. */
   readonly readBytes: () => number;
   readonly deadLetterTopics: DeadLetterTopics;

@@ -4,7 +4,7 @@ import type { ShareRules } from '@relevo/coordination/shares/share-rules';
 import type { LogQuery, OffsetQuery } from '@relevo/replicas/partition-io';
 import type { ShareDeps } from './share-deps.ts';
 
-export const rulesOf = (settings: ShareSettings): ShareRules => ({
+export const shareDeliveryRules = (settings: ShareSettings): ShareRules => ({
   lockDurationMs: settings.recordLockDurationMs,
   deliveryCountLimit: settings.deliveryCountLimit,
   locksMax: settings.partitionMaxRecordLocks,
@@ -15,11 +15,15 @@ export const rulesOf = (settings: ShareSettings): ShareRules => ({
   hasDeadLetters: settings.deadLetterTopic !== '',
 });
 
-export const readLimitOf = ({ isolationLevel }: ShareSettings): 'stable' | 'committed' =>
+export const readIsolationOf = ({ isolationLevel }: ShareSettings): 'stable' | 'committed' =>
   isolationLevel === 'read_committed' ? 'stable' : 'committed';
 
 /** Where the group starts if it has never read the partition (`share.auto.offset.reset`). */
-export async function firstOffsetOf(group: string, at: LogQuery, deps: ShareDeps): Promise<number> {
+export async function initialShareOffset(
+  group: string,
+  at: LogQuery,
+  deps: ShareDeps,
+): Promise<number> {
   // Refresh the metadata: `share.auto.offset.reset` may just have been set through another broker.
   await deps.freshness.untilCurrent();
   const settings = deps.settingsOf(group);
@@ -28,7 +32,7 @@ export async function firstOffsetOf(group: string, at: LogQuery, deps: ShareDeps
     reset.kind === 'byDuration'
       ? [Math.max(0, deps.clock.wallMs() - reset.durationMs), 'latest']
       : [reset.kind];
-  const upTo = readLimitOf(settings);
+  const upTo = readIsolationOf(settings);
   const outcomes = await deps.partitions.offsetsFor(specs.map((spec) => ({ ...at, spec, upTo })));
   const offsets = outcomes.map((outcome) => {
     if (outcome.kind === 'refused') throw new ApiError(outcome.code, outcome.message);

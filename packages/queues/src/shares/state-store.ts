@@ -12,7 +12,7 @@ import type {
   StateWriter,
 } from '@relevo/coordination/shares/share-calls';
 import type { UnfinishedJobs } from '@relevo/coordination/shares/unfinished-jobs';
-import { isFenced, retrying } from '@relevo/node/coordinators/retries';
+import { isFenced, retryWhile } from '@relevo/node/coordinators/retries';
 import type { Refusal } from '@relevo/replicas/partition-io';
 import type { ShareDeps } from './share-deps.ts';
 
@@ -39,7 +39,7 @@ interface Caller {
   readonly done: (refusal: Refusal | undefined) => void;
 }
 
-export interface StoreEvents {
+export interface ShareStateStoreEvents {
   /** Called before a write, with what has happened to jobs since the last one. */
   readonly writing: (events: readonly JobEvent[]) => void;
   readonly written: () => void;
@@ -47,10 +47,10 @@ export interface StoreEvents {
   readonly failed: (error: unknown) => void;
 }
 
-export class StateStore {
+export class ShareStateStore {
   readonly #jobs: UnfinishedJobs;
   readonly #deps: ShareDeps;
-  readonly #events: StoreEvents;
+  readonly #events: ShareStateStoreEvents;
   readonly #callers: Caller[] = [];
   #writer: StateWriter;
   /** The sequence number of the last write that was started. */
@@ -59,13 +59,13 @@ export class StateStore {
   #state: 'idle' | 'due' | 'writing' = 'idle';
   #closed: Refusal | undefined;
   /** The last error message of the write to the share coordinator that is being retried. */
-  #obstacle: string | undefined;
+  #lastWriteError: string | undefined;
 
   constructor(
     id: SharePartitionId & { readonly leaderEpoch: number },
     jobs: UnfinishedJobs,
     deps: ShareDeps,
-    events: StoreEvents,
+    events: ShareStateStoreEvents,
   ) {
     this.#writer = { ...id, writerId: uuidFromBytes(deps.random.bytes(16)), stateEpoch: -1 };
     this.#jobs = jobs;
@@ -98,7 +98,7 @@ export class StateStore {
   ): Promise<OpenedState | undefined> {
     const { coordinators, clock } = this.#deps;
     const { group } = this.#writer;
-    const { state } = await retrying(this.#deps, shouldContinue, () =>
+    const { state } = await retryWhile(this.#deps, shouldContinue, () =>
       coordinators.call(group, 'open', { ...this.#writer, startOffset }, CALL_DEADLINE_MS),
     );
     if (state === undefined) return undefined;
@@ -106,7 +106,7 @@ export class StateStore {
     const { delayed } = this.#jobs;
     for (let fromPage = 0; delayed.pageCount < state.pageCount;) {
       const request = { ...this.#writer, fromPage };
-      const pages = await retrying(this.#deps, shouldContinue, () =>
+      const pages = await retryWhile(this.#deps, shouldContinue, () =>
         coordinators.call(group, 'pages', request),
       );
       const last = pages.at(-1);
@@ -149,7 +149,7 @@ export class StateStore {
     const nowMs = this.#deps.clock.monotonicMs();
     this.#answer(
       ({ untilMs }) => untilMs <= nowMs,
-      unknownOutcome(this.#obstacle ?? 'the share coordinator did not answer in time'),
+      unknownOutcome(this.#lastWriteError ?? 'the share coordinator did not answer in time'),
     );
     if (this.#state !== 'idle' || nowMs - this.#calledMs < CHECK_EVERY_MS) return;
     this.#calledMs = nowMs;
@@ -179,13 +179,13 @@ export class StateStore {
     this.#state = 'writing';
     this.#calledMs = clock.monotonicMs();
     const shouldContinue = ({ message }: ApiError): boolean => {
-      this.#obstacle = message;
+      this.#lastWriteError = message;
       return isOpen();
     };
-    await retrying(this.#deps, shouldContinue, () =>
+    await retryWhile(this.#deps, shouldContinue, () =>
       coordinators.call(group, 'write', request, CALL_DEADLINE_MS),
     );
-    this.#obstacle = undefined;
+    this.#lastWriteError = undefined;
     const { claimants } = this.#jobs;
     if (claimants.unstored === change.claimants) claimants.unstored = undefined;
     shareMetrics.written(clock.monotonicMs() - this.#calledMs);

@@ -1,10 +1,10 @@
 /**
  * The options, dependencies and helpers shared by a broker's code for tiered storage and backups.
  */
-import type { Catalog } from '@relevo/archive/catalog';
-import type { NewObject, Objects } from '@relevo/archive/objects';
+import type { RestorePointCatalog } from '@relevo/archive/catalog';
+import type { NewObject, ArchiveObjects } from '@relevo/archive/objects';
 import type { RemoteLogs, RemoteLogsOptions } from '@relevo/archive/remote-logs';
-import type { DistanceDeps } from '@relevo/base/distance';
+import type { ConnectLatencyDeps } from '@relevo/base/distance';
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
@@ -15,7 +15,7 @@ import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type { PointerProposal } from '@relevo/rpc/gen/cluster/archive';
 import type { PartitionTable } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
-import type { WatermarkHolds } from '../watermark-holds.ts';
+import type { HighWatermarkPauses } from '../watermark-holds.ts';
 
 export interface ArchiveOptions extends RemoteLogsOptions {
   /**
@@ -43,20 +43,20 @@ export interface ArchiveOptions extends RemoteLogsOptions {
 
 export interface ArchiveEnvironment
   extends
-    DistanceDeps,
+    ConnectLatencyDeps,
     Pick<Ports, 'clock' | 'timers' | 'random' | 'logger' | 'crc32c' | 'memory'> {
   readonly expiry: ExpiryClock;
   readonly localId: BrokerId;
   readonly table: PartitionTable;
-  readonly holds: WatermarkHolds;
-  readonly objects: Objects;
+  readonly holds: HighWatermarkPauses;
+  readonly objects: ArchiveObjects;
   readonly image: () => ClusterImage;
   readonly settingsOf: (topic: StoredTopic) => TopicSettings;
 }
 
 export interface ArchiveParts extends ArchiveEnvironment {
   readonly options: ArchiveOptions;
-  readonly catalog: Catalog;
+  readonly catalog: RestorePointCatalog;
   readonly remote: RemoteLogs;
   /**
    * Limits concurrent uploads to the object store. Each range of records that is read into memory
@@ -70,7 +70,7 @@ export interface ArchiveParts extends ArchiveEnvironment {
   readonly put: (object: NewObject) => Promise<void>;
   /**
    * Asks the controller to record which of a partition's records are in the object store. Resolves
-   * when the outcome is known or the broker stops. See `PointerCommits.propose`.
+   * when the outcome is known or the broker stops. See `ArchivePointerCommits.propose`.
    */
   readonly propose: (proposal: PointerProposal) => Promise<void>;
 }
@@ -80,7 +80,7 @@ export interface ArchiveParts extends ArchiveEnvironment {
  * the log ends before the uploaded records do, or has different records at their offsets, as after
  * an unclean election.
  */
-export function continuesUploads(partition: Partition, pointer: ArchivePointer): boolean {
+export function isConsistentWithUploads(partition: Partition, pointer: ArchivePointer): boolean {
   const { manifest, endOffset, lastEpoch } = pointer;
   if (partition.logEndOffset < endOffset) return false;
   if (manifest === undefined || endOffset <= partition.localLogStartOffset) return true;

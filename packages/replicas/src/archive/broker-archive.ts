@@ -2,17 +2,17 @@
  * A broker's side of tiered storage and restore points. It connects the parts in this folder, and
  * schedules the uploads and remote retention of each leader. See packages/archive/README.md.
  */
-import { Catalog } from '@relevo/archive/catalog';
-import { Loading, untilLoaded } from '@relevo/archive/loading';
-import { failureOf, unavailable } from '@relevo/archive/objects';
+import { RestorePointCatalog } from '@relevo/archive/catalog';
+import { PendingLoad, untilLoaded } from '@relevo/archive/loading';
+import { expectedErrorMessage, storeUnavailableError } from '@relevo/archive/objects';
 import type { NewObject } from '@relevo/archive/objects';
-import { rateLimit } from '@relevo/archive/rate-limit';
+import { createRateLimiter } from '@relevo/archive/rate-limit';
 import { RemoteLogs, sliceBatches } from '@relevo/archive/remote-logs';
 import type { RemoteLogsDeps } from '@relevo/archive/remote-logs';
 import { defined } from '@relevo/base/assert';
 import { checkedUuid } from '@relevo/base/checked-ids';
 import type { Offset } from '@relevo/base/ids';
-import { limitedLogger } from '@relevo/base/limited-logger';
+import { rateLimitedLogger } from '@relevo/base/limited-logger';
 import { route } from '@relevo/base/ports';
 import type { Route, TimerHandle } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
@@ -26,17 +26,17 @@ import type { LeaderRole } from '../leader-role.ts';
 import type { Partition } from '../partition.ts';
 import type { BackgroundWork } from '../quiescence.ts';
 import type { ArchiveEnvironment, ArchiveOptions } from './archive-parts.ts';
-import { PointUploads } from './point-uploads.ts';
-import { PointerCommits } from './pointer-commits.ts';
-import type { PointerCommitsDeps } from './pointer-commits.ts';
-import { StoreLoads } from './store-loads.ts';
+import { RestorePointUploads } from './point-uploads.ts';
+import { ArchivePointerCommits } from './pointer-commits.ts';
+import type { ArchivePointerCommitsDeps } from './pointer-commits.ts';
+import { RemoteLogLoader } from './store-loads.ts';
 import { RemoteReads } from './remote-reads.ts';
 import { RemoteRetention } from './remote-retention.ts';
-import type { Expiry } from './remote-retention.ts';
-import { UploadChecks } from './upload-checks.ts';
-import type { UploadChecksDeps } from './upload-checks.ts';
-import { UploadRefresh } from './upload-refresh.ts';
-import { Uploader, startingAt } from './uploader.ts';
+import type { RemoteRetentionCallbacks } from './remote-retention.ts';
+import { UploadVerifier } from './upload-checks.ts';
+import type { UploadVerifierDeps } from './upload-checks.ts';
+import { UploadPurger } from './upload-refresh.ts';
+import { Uploader, withStartOffset } from './uploader.ts';
 
 const TICK_MS = 500;
 const RANGES_AT_ONCE = 4;
@@ -49,7 +49,8 @@ const CHECKS_AT_ONCE = 4;
 const RETRY = { initialMs: 500, maxMs: 10_000 };
 const PROBLEMS_MAX = 5;
 
-export interface BrokerArchiveDeps extends ArchiveEnvironment, PointerCommitsDeps, RemoteLogsDeps {
+export interface BrokerArchiveDeps
+  extends ArchiveEnvironment, ArchivePointerCommitsDeps, RemoteLogsDeps {
   readonly describeErasure: () => Pick<BrokerUploads, 'erasureDeadlineMs' | 'erasureHolds'>;
   /** Applies retention to one replica now. */
   readonly applyRetention: (partition: Partition) => void;
@@ -58,10 +59,10 @@ export interface BrokerArchiveDeps extends ArchiveEnvironment, PointerCommitsDep
 interface Led {
   readonly uploader: Uploader;
   readonly retention: RemoteRetention;
-  readonly refresh: UploadRefresh;
-  readonly checks: UploadChecks;
+  readonly refresh: UploadPurger;
+  readonly checks: UploadVerifier;
   /** Set while a run of retention on the uploaded records is pending. */
-  expiry?: Expiry | undefined;
+  expiry?: RemoteRetentionCallbacks | undefined;
   /**
    * Set when tiering is switched off: the offset at which the uploaded records ended then. Once the
    * log start reaches it, the partition no longer depends on the object store.
@@ -83,35 +84,35 @@ interface Loop {
 
 export class BrokerArchive implements BackgroundWork {
   readonly reads: RemoteReads;
-  readonly storeLoads: StoreLoads;
-  readonly points: PointUploads;
+  readonly storeLoads: RemoteLogLoader;
+  readonly points: RestorePointUploads;
   readonly #deps: BrokerArchiveDeps;
-  readonly #parts: UploadChecksDeps;
-  readonly #commits: PointerCommits;
+  readonly #parts: UploadVerifierDeps;
+  readonly #commits: ArchivePointerCommits;
   readonly #jobs = new Semaphore(JOBS_AT_ONCE);
   readonly #checks = new Semaphore(CHECKS_AT_ONCE);
   /** The latest damage found in each partition's uploads, kept until the controller asks for it. */
   readonly #damage = new WeakMap<Partition, DamagedSpan>();
   readonly #led = new WeakMap<LeaderRole, Led>();
   /** The last seen local log start offset of each tiered follower. A change triggers retention at once. */
-  readonly #followed = new WeakMap<Partition, number>();
+  readonly #followerLogStarts = new WeakMap<Partition, number>();
   /** The cluster's folder in the object store, once it has been validated. Later uploads skip the validation. */
-  #registered = '';
+  #validatedFolder = '';
   readonly #untilAllowed: (bytes: number) => Promise<void>;
   #timer: TimerHandle | undefined;
 
   constructor(deps: BrokerArchiveDeps, options: ArchiveOptions) {
     this.#deps = deps;
-    this.#untilAllowed = rateLimit(deps, () => options.copyBytesPerSecond);
-    this.#commits = new PointerCommits(deps);
+    this.#untilAllowed = createRateLimiter(deps, () => options.copyBytesPerSecond);
+    this.#commits = new ArchivePointerCommits(deps);
     this.#parts = {
       ...deps,
       options,
-      logger: limitedLogger(deps),
-      catalog: new Catalog(deps.objects),
+      logger: rateLimitedLogger(deps),
+      catalog: new RestorePointCatalog(deps.objects),
       remote: new RemoteLogs(options, deps),
       slots: new Semaphore(RANGES_AT_ONCE),
-      put: (object) => this.#put(object),
+      put: (object) => this.#putObject(object),
       propose: (proposal) => this.#commits.propose(proposal),
       uploadLimitOf: (partition) =>
         Math.min(stableEndOf(partition), this.points.limitOf(partition)),
@@ -121,8 +122,8 @@ export class BrokerArchive implements BackgroundWork {
       },
     };
     this.reads = new RemoteReads(this.#parts.remote, this.#parts.reportDamage);
-    this.storeLoads = new StoreLoads(this.#parts);
-    this.points = new PointUploads(this.#parts, (partition) => this.#of(partition).uploader);
+    this.storeLoads = new RemoteLogLoader(this.#parts);
+    this.points = new RestorePointUploads(this.#parts, (partition) => this.#of(partition).uploader);
     const measure = (name: string, help: string, of: (partition: Partition) => number): void =>
       deps.metrics.measure(name, help, () => [
         { value: this.#leaders().reduce((sum, partition) => sum + of(partition), 0) },
@@ -147,7 +148,7 @@ export class BrokerArchive implements BackgroundWork {
   routes(): Route[] {
     const { points } = this;
     const explain = (error: unknown): never => {
-      throw unavailable(failureOf(error));
+      throw storeUnavailableError(expectedErrorMessage(error));
     };
     return [
       route(methods.preparePoint, (step) => points.prepare(step).then(() => ({}), explain)),
@@ -223,7 +224,7 @@ export class BrokerArchive implements BackgroundWork {
    * Schedules retention for a leader's records in the object store. Returns how many bytes the last
    * run kept past their retention because consumer groups have not read them yet.
    */
-  expire(partition: Partition, expiry: Expiry): number {
+  expire(partition: Partition, expiry: RemoteRetentionCallbacks): number {
     if (partition.leader === undefined || partition.pointer.manifest === undefined) return 0;
     const led = this.#of(partition);
     led.expiry = led.retention.isDue ? expiry : undefined;
@@ -240,12 +241,12 @@ export class BrokerArchive implements BackgroundWork {
    * Retention must keep the offsets from `from` on. It calls `kept` with the number of bytes that
    * it would otherwise have deleted, which starts the verification of those segments.
    */
-  holdUnchecked(partition: Partition): Pick<RetentionHold, 'from' | 'kept'> {
+  retainUnverifiedSegments(partition: Partition): Pick<RetentionHold, 'from' | 'kept'> {
     const { checks, checking } = this.#of(partition);
     return {
-      from: Math.min(checks.checkedTo, partition.pointer.endOffset) as Offset,
+      from: Math.min(checks.verifiedUpTo, partition.pointer.endOffset) as Offset,
       kept: (bytes) => {
-        checks.wantedBytes = bytes;
+        checks.bytesAwaitingVerification = bytes;
         if (bytes > 0) this.#deps.timers.soon(() => this.#review(checking));
       },
     };
@@ -258,10 +259,10 @@ export class BrokerArchive implements BackgroundWork {
    */
   beforeDeleting(partition: Partition, offset: number): Promise<void> | undefined {
     if (offset <= partition.logStartOffset) return undefined;
-    if (this.points.limitOf(partition) < Infinity) return this.points.makeWay(partition);
+    if (this.points.limitOf(partition) < Infinity) return this.points.readBeforeDeletion(partition);
     if (!this.startsInPointer(partition)) return undefined;
     return this.#of(partition).uploader.commit((pointer) =>
-      hasRemotePart(pointer) ? startingAt(pointer, offset) : undefined,
+      hasRemotePart(pointer) ? withStartOffset(pointer, offset) : undefined,
     );
   }
 
@@ -269,7 +270,9 @@ export class BrokerArchive implements BackgroundWork {
   batchesFrom({ pointer }: Partition, offset: number): Promise<Uint8Array> {
     return untilLoaded(() => {
       const block = this.#parts.remote.block(pointer, offset);
-      return block instanceof Loading ? block : new Uint8Array(sliceBatches(block.batches, offset));
+      return block instanceof PendingLoad
+        ? block
+        : new Uint8Array(sliceBatches(block.batches, offset));
     });
   }
 
@@ -285,9 +288,9 @@ export class BrokerArchive implements BackgroundWork {
       if (partition.follower === undefined || !partition.pointer.isTiered) continue;
       // Delete a follower's old segments as soon as its log start has moved. A fast producer could
       // fill a small disk before the next periodic run of retention.
-      if (this.#followed.get(partition) !== partition.localLogStartOffset)
+      if (this.#followerLogStarts.get(partition) !== partition.localLogStartOffset)
         applyRetention(partition);
-      this.#followed.set(partition, partition.localLogStartOffset);
+      this.#followerLogStarts.set(partition, partition.localLogStartOffset);
     }
   };
 
@@ -305,7 +308,7 @@ export class BrokerArchive implements BackgroundWork {
       await loop.run();
       loop.failure = undefined;
     } catch (error) {
-      const message = failureOf(error);
+      const message = expectedErrorMessage(error);
       const count = (loop.failure?.count ?? 0) + 1;
       loop.failure = {
         count,
@@ -356,11 +359,11 @@ export class BrokerArchive implements BackgroundWork {
     return this.#of(partition).uploader.dueBytes(stableEndOf(partition));
   }
 
-  async #put(object: NewObject): Promise<void> {
+  async #putObject(object: NewObject): Promise<void> {
     const { catalog, objects } = this.#parts;
     const [generation = ''] = object.key.split('/');
-    if (generation !== this.#registered) await catalog.checkRegistered(generation);
-    this.#registered = generation;
+    if (generation !== this.#validatedFolder) await catalog.checkRegistered(generation);
+    this.#validatedFolder = generation;
     await this.#untilAllowed(object.parts.reduce((sum, { length }) => sum + length, 0));
     await objects.put(object);
   }
@@ -400,7 +403,7 @@ export class BrokerArchive implements BackgroundWork {
   async #repair(damage: DamagedSpan): Promise<RepairedUploads> {
     const partition = this.#deps.table.find(checkedUuid(damage.topicId), damage.partition);
     if (partition?.leader === undefined || !partition.knowsLatest)
-      throw unavailable('the partition has a new leader');
+      throw storeUnavailableError('the partition has a new leader');
     const { localLogStartOffset } = partition;
     await this.#of(partition)
       .checks.repair(damage.problem)
@@ -422,12 +425,12 @@ export class BrokerArchive implements BackgroundWork {
     if (known !== undefined) return known;
     const role = defined(partition.leader, 'the leadership of an upload');
     const uploader = new Uploader(partition, role, this.#parts);
-    const checks = new UploadChecks(uploader, this.#parts);
+    const checks = new UploadVerifier(uploader, this.#parts);
     const led: Led = {
       uploader,
       checks,
       retention: new RemoteRetention(uploader, this.#parts),
-      refresh: new UploadRefresh(uploader, this.#parts),
+      refresh: new UploadPurger(uploader, this.#parts),
       uploading: {
         uploader,
         isDue: () => this.#nextJob(led) !== undefined,

@@ -10,20 +10,20 @@
  * overlapped, and it holds the committed records of one moment (invariant B2). Appends and
  * replication go on during a freeze; only acknowledgements wait.
  */
-import { tailsFolder, uniqueKey } from '@relevo/archive/keys';
-import { bytesOf } from '@relevo/archive/manifest';
-import { inParallel, unavailable } from '@relevo/archive/objects';
-import { rateLimit } from '@relevo/archive/rate-limit';
-import { TailWriter, reusedBlocks } from '@relevo/archive/tails';
+import { tailsFolder, uniqueObjectKey } from '@relevo/archive/keys';
+import { totalEntryBytes } from '@relevo/archive/manifest';
+import { inParallel, storeUnavailableError } from '@relevo/archive/objects';
+import { createRateLimiter } from '@relevo/archive/rate-limit';
+import { BackupTailWriter, reusedBlocks } from '@relevo/archive/tails';
 import { defined } from '@relevo/base/assert';
-import { overDistance } from '@relevo/base/distance';
+import { withConnectLatency } from '@relevo/base/distance';
 import { sleep } from '@relevo/base/sleep';
 import type { PointStep, UploadedPoint } from '@relevo/rpc/gen/cluster/archive';
 import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Partition } from '../partition.ts';
 import type { ArchiveParts } from './archive-parts.ts';
 import type { Uploader } from './uploader.ts';
-import { HOLD_MS } from '../watermark-holds.ts';
+import { WATERMARK_PAUSE_MAX_MS } from '../watermark-holds.ts';
 
 const IMAGE_POLL_MS = 10;
 const IMAGE_WAIT_MS = 2000;
@@ -61,7 +61,7 @@ interface Attempt {
    * moment of the restore point.
    */
   readonly marks: Map<Partition, Mark>;
-  readonly tails: TailWriter;
+  readonly tails: BackupTailWriter;
 }
 
 interface EarlierTail extends PartitionBackup {
@@ -76,7 +76,7 @@ interface EarlierTail extends PartitionBackup {
   readonly sinceMs: number;
 }
 
-export class PointUploads {
+export class RestorePointUploads {
   readonly #parts: ArchiveParts;
   readonly #uploaderOf: (partition: Partition) => Uploader;
   /**
@@ -84,7 +84,7 @@ export class PointUploads {
    * to two are kept: the latest backup, which may have failed, and the last successful one before
    * it.
    */
-  readonly #earlier = new WeakMap<Uploader, readonly EarlierTail[]>();
+  readonly #earlierUploads = new WeakMap<Uploader, readonly EarlierTail[]>();
   #prepared = '';
   #attempt: Attempt | undefined;
   #endHold: (() => void) | undefined;
@@ -106,13 +106,16 @@ export class PointUploads {
    * Lets a running backup read the partition now, before records are deleted from it. The wait is
    * limited: if the read takes too long, the backup fails and the deletion proceeds.
    */
-  async makeWay(partition: Partition): Promise<void> {
+  async readBeforeDeletion(partition: Partition): Promise<void> {
     const attempt = this.#attempt;
     const mark = attempt?.marks.get(partition);
     if (attempt === undefined || mark === undefined) return;
     // Ignore an error here. The backup awaits the same promise, and reports the error.
     const read = this.#backupOf(attempt, mark).catch(() => undefined);
-    await Promise.race([read, sleep(this.#parts.timers, overDistance(this.#parts, YIELD_MS))]);
+    await Promise.race([
+      read,
+      sleep(this.#parts.timers, withConnectLatency(this.#parts, YIELD_MS)),
+    ]);
     attempt.marks.delete(partition);
   }
 
@@ -120,25 +123,25 @@ export class PointUploads {
   async prepare({ pointId, metadataIndex, allowPartial }: PointStep): Promise<void> {
     const { image, timers, catalog } = this.#parts;
     for (let waitedMs = 0; image().index < metadataIndex; waitedMs += IMAGE_POLL_MS) {
-      if (waitedMs >= overDistance(this.#parts, IMAGE_WAIT_MS))
-        throw unavailable('it does not have the latest metadata');
+      if (waitedMs >= withConnectLatency(this.#parts, IMAGE_WAIT_MS))
+        throw storeUnavailableError('it does not have the latest metadata');
       await sleep(timers, IMAGE_POLL_MS);
     }
     await catalog.checkRegistered(image().archive?.generation ?? 'none');
-    this.#marks(allowPartial);
+    this.#partitionOffsets(allowPartial);
     this.#prepared = pointId;
   }
 
   hold({ pointId: id, allowPartial }: PointStep): void {
     const { image, holds, options, random, crc32c, put, localId } = this.#parts;
-    if (id !== this.#prepared) throw unavailable('it is not prepared for this point');
+    if (id !== this.#prepared) throw storeUnavailableError('it is not prepared for this point');
     this.#prepared = '';
     this.cancel();
     const scope = defined(image().archive, 'the archive of a point');
     const newKey = (): string =>
-      uniqueKey(`${tailsFolder(scope.generation)}${id}-${localId}`, scope, random);
-    const tails = new TailWriter(options.rangeBytes, { newKey, crc32c, put });
-    const marks = this.#marks(allowPartial);
+      uniqueObjectKey(`${tailsFolder(scope.generation)}${id}-${localId}`, scope, random);
+    const tails = new BackupTailWriter(options.rangeBytes, { newKey, crc32c, put });
+    const marks = this.#partitionOffsets(allowPartial);
     this.#attempt = { id, all: [...marks.values()], marks, tails };
     this.#endHold = holds.hold(() => this.cancel());
   }
@@ -146,13 +149,13 @@ export class PointUploads {
   async upload({ pointId }: PointStep): Promise<UploadedPoint> {
     const attempt = this.#attempt;
     if (attempt?.id !== pointId || this.#endHold === undefined)
-      throw unavailable(
-        `the brokers did not all answer within ${overDistance(this.#parts, HOLD_MS)} ms`,
+      throw storeUnavailableError(
+        `the brokers did not all answer within ${withConnectLatency(this.#parts, WATERMARK_PAUSE_MAX_MS)} ms`,
       );
     this.#release();
     try {
       const backups: PartitionBackup[] = [];
-      const pace = rateLimit(this.#parts, () =>
+      const pace = createRateLimiter(this.#parts, () =>
         Math.max(PARTITIONS_PER_S, attempt.all.length / SPREAD_S),
       );
       const add = async (mark: Mark): Promise<void> => {
@@ -160,7 +163,10 @@ export class PointUploads {
         backups.push(await this.#backupOf(attempt, mark));
       };
       await inParallel(attempt.all, add, PARTITIONS_AT_ONCE);
-      const bytes = backups.reduce((sum, one) => sum + one.manifestBytes + bytesOf(one.tail), 0);
+      const bytes = backups.reduce(
+        (sum, one) => sum + one.manifestBytes + totalEntryBytes(one.tail),
+        0,
+      );
       return { partitions: await attempt.tails.finish(backups), bytes };
     } finally {
       this.cancel(pointId);
@@ -186,7 +192,7 @@ export class PointUploads {
    * a partition's high watermark is not reliable yet, as after an election, this throws. With
    * `allowPartial`, it skips that partition instead.
    */
-  #marks(allowPartial: boolean): Map<Partition, Mark> {
+  #partitionOffsets(allowPartial: boolean): Map<Partition, Mark> {
     const { image, table, localId } = this.#parts;
     const marks = new Map<Partition, Mark>();
     for (const { id, name, partitions } of image().topicsById.values()) {
@@ -195,7 +201,9 @@ export class PointUploads {
         const partition = table.find(id, number);
         if (partition?.leader?.replica.leaderEpoch !== leaderEpoch || !partition.knowsLatest) {
           if (allowPartial) return;
-          throw unavailable(`it does not know yet what is committed in ${name}-${number}`);
+          throw storeUnavailableError(
+            `it does not know yet what is committed in ${name}-${number}`,
+          );
         }
         const { highWatermark: end, lastStableOffset: stable } = partition;
         marks.set(partition, { uploader: this.#uploaderOf(partition), leaderEpoch, end, stable });
@@ -215,7 +223,8 @@ export class PointUploads {
     const { topicId, name, log } = partition;
     const check = (): void => {
       uploader.checkLeads();
-      if (!marks.has(partition)) throw unavailable(`the upload of ${name} was interrupted`);
+      if (!marks.has(partition))
+        throw storeUnavailableError(`the upload of ${name} was interrupted`);
     };
     for (check(); uploader.dueBytes(stable) > 0; check()) await uploader.upload(stable);
 
@@ -225,7 +234,7 @@ export class PointUploads {
     // Reuse an earlier backup's uploads only if that backup is listed in the cluster metadata.
     // Otherwise it has failed or expired, and its objects may be garbage collected.
     const { points } = this.#parts.image();
-    const earlier = this.#earlier.get(uploader)?.find(({ pointId }) => points.has(pointId));
+    const earlier = this.#earlierUploads.get(uploader)?.find(({ pointId }) => points.has(pointId));
     const nowMs = this.#parts.clock.monotonicMs();
     // Limit for how long backups keep reusing the objects of earlier ones. An object is kept whole
     // while any part of it is reused, so records deleted from the logs could survive in it forever.
@@ -245,7 +254,7 @@ export class PointUploads {
       offset = block.endOffset;
     }
     if (uploader.removedBelow !== removedBelow || manifestEnd > end)
-      throw unavailable(`${name} has changed during its upload`);
+      throw storeUnavailableError(`${name} has changed during its upload`);
     marks.delete(partition);
 
     const backup: PartitionBackup = {
@@ -264,7 +273,7 @@ export class PointUploads {
       gapsBelow: log.gapsBelow,
       isCompacted: log.config.isCompacted && !partition.pointer.isTiered,
     };
-    this.#earlier.set(uploader, [
+    this.#earlierUploads.set(uploader, [
       {
         ...backup,
         pointId: id,

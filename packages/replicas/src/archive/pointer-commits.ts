@@ -16,7 +16,7 @@ const REQUEST_PROPOSALS_MAX = 1000;
 const RETRY_MS = 200;
 const IMAGE_POLL_MS = 2;
 
-export interface PointerCommitsDeps {
+export interface ArchivePointerCommitsDeps {
   readonly timers: Timers;
   readonly logger: Logger;
   readonly image: () => ClusterImage;
@@ -27,8 +27,8 @@ export interface PointerCommitsDeps {
   readonly commitPointers: (request: CommitPointersRequest) => Promise<CommitPointersResponse>;
 }
 
-export class PointerCommits {
-  readonly #deps: PointerCommitsDeps;
+export class ArchivePointerCommits {
+  readonly #deps: ArchivePointerCommitsDeps;
   /**
    * The updates that wait for the controller's decision. Each says which records of a partition are
    * now in the object store. Those at the front of the queue are in flight.
@@ -36,7 +36,7 @@ export class PointerCommits {
   readonly #queue: { readonly proposal: PointerProposal; readonly settled: () => void }[] = [];
   #closed = false;
 
-  constructor(deps: PointerCommitsDeps) {
+  constructor(deps: ArchivePointerCommitsDeps) {
     this.#deps = deps;
   }
 

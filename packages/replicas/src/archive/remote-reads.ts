@@ -2,9 +2,9 @@
  * Reads and lookups for the offsets of a partition that are only in the object store. All may fail
  * with a StoreError.
  */
-import { Loading, untilLoaded } from '@relevo/archive/loading';
-import { isLost } from '@relevo/archive/objects';
-import type { Block } from '@relevo/archive/range-writer';
+import { PendingLoad, untilLoaded } from '@relevo/archive/loading';
+import { isMissingOrDamaged } from '@relevo/archive/objects';
+import type { BatchBlock } from '@relevo/archive/range-writer';
 import { sliceBatches } from '@relevo/archive/remote-logs';
 import type { RemoteLogs } from '@relevo/archive/remote-logs';
 import { ApiError } from '@relevo/base/errors';
@@ -15,13 +15,13 @@ import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
 import type { TimestampedOffset } from '@relevo/log/segment/time-lookup';
 import type { EpochEnd } from '@relevo/replication/divergence';
 import type { Partition } from '../partition.ts';
-import type { UploadChecksDeps } from './upload-checks.ts';
+import type { UploadVerifierDeps } from './upload-checks.ts';
 
 export class RemoteReads {
   readonly #remote: RemoteLogs;
-  readonly #reportDamage: UploadChecksDeps['reportDamage'];
+  readonly #reportDamage: UploadVerifierDeps['reportDamage'];
 
-  constructor(remote: RemoteLogs, reportDamage: UploadChecksDeps['reportDamage']) {
+  constructor(remote: RemoteLogs, reportDamage: UploadVerifierDeps['reportDamage']) {
     this.#remote = remote;
     this.#reportDamage = reportDamage;
   }
@@ -30,21 +30,22 @@ export class RemoteReads {
    * Returns the cached block that contains `offset`, or starts to load it, and reads ahead. Copy
    * its bytes before any `await`, because their memory is reused.
    */
-  blockAt(partition: Partition, offset: number): Block | Loading {
+  blockAt(partition: Partition, offset: number): BatchBlock | PendingLoad {
     try {
       return this.#remote.block(partition.pointer, offset, partition);
     } catch (error) {
       const span = { startOffset: offset, endOffset: offset + 1, bytes: 0 };
-      if (isLost(error)) this.#reportDamage(partition, { ...span, problem: error.message });
+      if (isMissingOrDamaged(error))
+        this.#reportDamage(partition, { ...span, problem: error.message });
       throw error;
     }
   }
 
   /** Returns a copy of the uploaded batch that contains `offset`. */
-  batchAt({ pointer }: Partition, offset: number): Promise<Block> {
+  batchAt({ pointer }: Partition, offset: number): Promise<BatchBlock> {
     return untilLoaded(() => {
       const block = this.#remote.block(pointer, offset);
-      if (block instanceof Loading) return block;
+      if (block instanceof PendingLoad) return block;
       return { ...block, batches: sliceBatches(block.batches, offset, { maxBytes: 0 }).slice() };
     });
   }
@@ -77,7 +78,7 @@ export class RemoteReads {
       wanted === 'latest'
         ? Math.max(await this.#remote.latestTimestamp(pointer), found?.timestamp ?? 0)
         : wanted;
-    found = (await this.#remote.firstSince(pointer, sinceMs)) ?? found;
+    found = (await this.#remote.firstRecordSince(pointer, sinceMs)) ?? found;
     return found !== undefined && found.offset < upTo ? found : undefined;
   }
 
@@ -85,7 +86,7 @@ export class RemoteReads {
    * Returns where a leader epoch ends. Epochs from before the local log start are looked up in the
    * manifest, because the local log has forgotten them.
    */
-  endOfEpoch(partition: Partition, epoch: LeaderEpoch): EpochEnd | Loading {
+  endOfEpoch(partition: Partition, epoch: LeaderEpoch): EpochEnd | PendingLoad {
     const { manifest, isTiered, lastEpoch, endOffset } = partition.pointer;
     const local = partition.endOffsetForEpoch(epoch);
     if (
@@ -96,7 +97,7 @@ export class RemoteReads {
     )
       return local;
     const root = this.#remote.peekPage(manifest);
-    if (root instanceof Loading) return root;
+    if (root instanceof PendingLoad) return root;
     // Safe cast: the epochs were taken from batches, and the manifest has passed its checksum.
     const epochs = LeaderEpochCache.of(root.epochs as readonly EpochEntry[]);
     return epochs.endOffset(epoch, endOffset as Offset);

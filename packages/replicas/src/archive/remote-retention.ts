@@ -8,7 +8,7 @@ import { hasRemotePart } from '@relevo/controller/parts/archive';
 import type { RetentionHold } from '@relevo/log/partition/retention';
 import type { ManifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { ArchiveParts } from './archive-parts.ts';
-import { startingAt } from './uploader.ts';
+import { withStartOffset } from './uploader.ts';
 import type { Uploader } from './uploader.ts';
 
 /** The most offset ranges in the object store (one per upload) that a run of retention examines. */
@@ -17,7 +17,7 @@ const RANGES_MAX = 100_000;
 type Range = Pick<ManifestEntry, 'endOffset' | 'bytes' | 'endsMs'>;
 
 /** Callbacks with which retention in the object store learns what groups still need, and reports deletions. */
-export interface Expiry {
+export interface RemoteRetentionCallbacks {
   /**
    * Returns the records that retention must keep because consumer groups have not read them yet. It
    * is called just before the log start offset is raised.
@@ -38,7 +38,7 @@ export class RemoteRetention {
    * Caches the partition's oldest offset range in the object store, which saves a request in each
    * run of retention. Valid as long as the records in the object store start at offset `from`.
    */
-  #oldest: { readonly from: number; readonly range: Range } | undefined;
+  #oldestRange: { readonly from: number; readonly range: Range } | undefined;
 
   constructor(uploader: Uploader, parts: Pick<ArchiveParts, 'expiry' | 'remote'>) {
     this.#uploader = uploader;
@@ -49,15 +49,15 @@ export class RemoteRetention {
     const { pointer, localLogStartOffset } = this.#uploader.partition;
     if (pointer.manifest === undefined) return false;
     if (!pointer.isTiered && localLogStartOffset <= pointer.startOffset) return false;
-    if (this.#oldest?.from !== pointer.startOffset || this.keptBytes > 0) return true;
-    return this.#isExpired(this.#oldest.range, this.#spareBytes(pointer.bytes));
+    if (this.#oldestRange?.from !== pointer.startOffset || this.keptBytes > 0) return true;
+    return this.#isExpired(this.#oldestRange.range, this.#bytesOverLimit(pointer.bytes));
   }
 
   /** The date of the oldest upload that retention judges by age, or -1 if none is known. */
   get oldestEndsMs(): number {
     const { pointer } = this.#uploader.partition;
-    if (!hasRemotePart(pointer) || this.#oldest?.from !== pointer.startOffset) return -1;
-    return this.#oldest.range.endsMs;
+    if (!hasRemotePart(pointer) || this.#oldestRange?.from !== pointer.startOffset) return -1;
+    return this.#oldestRange.range.endsMs;
   }
 
   /** The time until retention has uploads to delete, if nothing more is appended or uploaded. */
@@ -65,8 +65,9 @@ export class RemoteRetention {
     if (this.isDue) return 0;
     const { pointer, log } = this.#uploader.partition;
     const { retentionMs } = log.config;
-    if (this.#oldest === undefined || !hasRemotePart(pointer) || retentionMs < 0) return Infinity;
-    return retentionMs - this.#ageMs(this.#oldest.range);
+    if (this.#oldestRange === undefined || !hasRemotePart(pointer) || retentionMs < 0)
+      return Infinity;
+    return retentionMs - this.#ageMs(this.#oldestRange.range);
   }
 
   /**
@@ -74,7 +75,10 @@ export class RemoteRetention {
    * the metadata past the uploads that exceed the retention limits. Call it within
    * `Uploader.exclusively`.
    */
-  async run({ holdNow, deleted }: Expiry, isPaused: () => boolean): Promise<void> {
+  async run(
+    { holdNow, deleted }: RemoteRetentionCallbacks,
+    isPaused: () => boolean,
+  ): Promise<void> {
     const uploader = this.#uploader;
     const { remote } = this.#parts;
     const { pointer } = uploader.partition;
@@ -84,10 +88,10 @@ export class RemoteRetention {
     for await (const range of remote.ranges(pointer)) {
       uploader.checkLeads();
       const isLast = ranges.push(range) === RANGES_MAX;
-      if (isLast || !this.#isExpired(range, this.#spareBytes(leftBytes))) break;
+      if (isLast || !this.#isExpired(range, this.#bytesOverLimit(leftBytes))) break;
       leftBytes -= range.bytes;
     }
-    let oldest = this.#oldest;
+    let oldest = this.#oldestRange;
     let hold: RetentionHold | undefined;
     await uploader.commit(({ version }) => {
       if (version !== pointer.version || isPaused()) return undefined;
@@ -95,7 +99,7 @@ export class RemoteRetention {
       let from = pointer.startOffset;
       for (const range of ranges) {
         oldest = { from, range };
-        const spareBytes = this.#spareBytes(bytes);
+        const spareBytes = this.#bytesOverLimit(bytes);
         if (!this.#isExpired(range, spareBytes)) break;
         if (hold && pointer.isTiered && this.#isHeld(range, hold, bytes - leftBytes, spareBytes))
           break;
@@ -104,9 +108,9 @@ export class RemoteRetention {
       }
       this.keptBytes = Math.max(0, bytes - leftBytes);
       if (from === pointer.startOffset && bytes === pointer.bytes) return undefined;
-      return { ...startingAt(pointer, from), bytes };
+      return { ...withStartOffset(pointer, from), bytes };
     });
-    this.#oldest = oldest;
+    this.#oldestRange = oldest;
     if (
       uploader.leads &&
       pointer.isTiered &&
@@ -140,7 +144,7 @@ export class RemoteRetention {
    * The partition's size minus `retention.bytes`, so negative if it is within the limit. The size
    * is `remoteBytes` in the object store plus the local segments whose upload has not begun.
    */
-  #spareBytes(remoteBytes: number): number {
+  #bytesOverLimit(remoteBytes: number): number {
     const { log, pointer } = this.#uploader.partition;
     if (log.config.retentionBytes < 0) return -1;
     const local = log.segments.filter(({ baseOffset }) => baseOffset >= pointer.endOffset);

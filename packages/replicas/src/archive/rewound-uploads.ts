@@ -1,30 +1,30 @@
 /** Removes records from a partition's index in the object store after a mirror has truncated them from the log. */
-import { rangeKey } from '@relevo/archive/keys';
+import { rangeObjectKey } from '@relevo/archive/keys';
 import { rewoundManifest } from '@relevo/archive/manifest-edits';
-import { failureOf, unavailable } from '@relevo/archive/objects';
+import { expectedErrorMessage, storeUnavailableError } from '@relevo/archive/objects';
 import { defined } from '@relevo/base/assert';
-import { listsRewound } from '@relevo/controller/mirrors/rewinds';
+import { manifestListsRewound } from '@relevo/controller/mirrors/rewinds';
 import type { Partition } from '../partition.ts';
 import type { ArchiveParts } from './archive-parts.ts';
-import { nothingAt } from './uploader.ts';
-import type { Uploaded } from './uploader.ts';
+import { emptyUploadedLog } from './uploader.ts';
+import type { UploadedLog } from './uploader.ts';
 
 /** Removes truncated records from the index of a partition's uploads. Call it before the replica leads. */
-export async function cutUploads(
+export async function truncateUploads(
   parts: ArchiveParts,
   partition: Partition,
   leaderEpoch: number,
 ): Promise<void> {
   const { objects, clock, random, logger, put } = parts;
   const { topicId, number, name, pointer } = partition;
-  if (!listsRewound(pointer)) return;
+  if (!manifestListsRewound(pointer)) return;
   const scope = defined(parts.image().archive, 'the archive of a pointer');
   const place = { topicId, partition: number, leaderEpoch };
-  let uploaded: Partial<Uploaded> = nothingAt(0);
+  let uploaded: Partial<UploadedLog> = emptyUploadedLog(0);
   try {
     // Check that this is the cluster's object store. In a wrong one, all uploads would seem lost.
     await parts.catalog.checkRegistered(scope.generation);
-    const keyAt = (offset: number): string => rangeKey(scope, { ...place, offset }, random);
+    const keyAt = (offset: number): string => rangeObjectKey(scope, { ...place, offset }, random);
     const {
       objects: written,
       isWhole,
@@ -36,7 +36,7 @@ export async function cutUploads(
     if (pointer.isTiered) throw error;
     logger.warn('the backup of a rewound log starts over', {
       partition: name,
-      why: failureOf(error),
+      why: expectedErrorMessage(error),
     });
   }
   // If the index in the object store was lost, the leader epoch of the last uploaded record is
@@ -50,5 +50,6 @@ export async function cutUploads(
     round: scope.round,
     pointer: { ...pointer, ...uploaded, version: pointer.version + 1 },
   });
-  if (listsRewound(partition.pointer)) throw unavailable(`${name} has changed meanwhile`);
+  if (manifestListsRewound(partition.pointer))
+    throw storeUnavailableError(`${name} has changed meanwhile`);
 }

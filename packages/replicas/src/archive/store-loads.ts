@@ -10,14 +10,14 @@
  * If a mirror has truncated the log, the removed records are first dropped from the store's index.
  */
 import { readBackup } from '@relevo/archive/backups';
-import { failureOf, unavailable } from '@relevo/archive/objects';
+import { expectedErrorMessage, storeUnavailableError } from '@relevo/archive/objects';
 import { defined } from '@relevo/base/assert';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { Semaphore } from '@relevo/base/semaphore';
 import { sleep } from '@relevo/base/sleep';
 import { storedPartition } from '@relevo/controller/metadata/partition-image';
 import type { ArchivePointer } from '@relevo/controller/parts/archive';
-import { listsRewound } from '@relevo/controller/mirrors/rewinds';
+import { manifestListsRewound } from '@relevo/controller/mirrors/rewinds';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import { decodeSnapshot, encodeSnapshot } from '@relevo/log/producers/producer-snapshot';
 import { NO_COORDINATOR_EPOCH } from '@relevo/log/segment/markers';
@@ -31,9 +31,9 @@ import type {
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Partition } from '../partition.ts';
 import { appendFromLeader } from '../replication/leader-parts.ts';
-import { continuesUploads } from './archive-parts.ts';
+import { isConsistentWithUploads } from './archive-parts.ts';
 import type { ArchiveParts } from './archive-parts.ts';
-import { cutUploads } from './rewound-uploads.ts';
+import { truncateUploads } from './rewound-uploads.ts';
 
 const AT_ONCE = 16;
 const RETRY_MS = 1000;
@@ -50,7 +50,7 @@ interface StoreLoad {
  */
 type OwnLog = () => PartitionLog;
 
-export class StoreLoads {
+export class RemoteLogLoader {
   readonly #deps: ArchiveParts;
   readonly #storeLoads = new WeakMap<Partition, StoreLoad>();
   readonly #slots = new Semaphore(AT_ONCE);
@@ -68,7 +68,7 @@ export class StoreLoads {
     const known = this.#storeLoads.get(partition);
     if (known?.leaderEpoch === leaderEpoch) return known.isDone;
     const { pointer } = partition;
-    if (pointer.seed === undefined && !listsRewound(pointer) && !lacksUploads(partition))
+    if (pointer.seed === undefined && !manifestListsRewound(pointer) && !lacksUploads(partition))
       return true;
     const storeLoad = { leaderEpoch, isDone: false };
     this.#storeLoads.set(partition, storeLoad);
@@ -95,12 +95,14 @@ export class StoreLoads {
       storedPartition(image(), topicId, number)?.leaderEpoch === storeLoad.leaderEpoch;
     const log: OwnLog = () => {
       if (isWanted()) return partition.log;
-      throw unavailable(`this broker is no longer to lead ${name}`);
+      throw storeUnavailableError(`this broker is no longer to lead ${name}`);
     };
     while (isWanted() && !storeLoad.isDone) {
       try {
-        if (listsRewound(partition.pointer))
-          await this.#slots.run(() => cutUploads(this.#deps, partition, storeLoad.leaderEpoch));
+        if (manifestListsRewound(partition.pointer))
+          await this.#slots.run(() =>
+            truncateUploads(this.#deps, partition, storeLoad.leaderEpoch),
+          );
         await this.#slots.run(() => this.#fill(partition, log));
         // Sync outside `#slots`, which limits the concurrent loads, so that many logs can share one
         // fsync.
@@ -110,7 +112,7 @@ export class StoreLoads {
         storeLoad.isDone = true;
         ready();
       } catch (error) {
-        const why = failureOf(error);
+        const why = expectedErrorMessage(error);
         if (!isWanted()) break;
         storeLoad.problem = `${name} cannot be loaded: ${why}`;
         logger.warn('could not load a partition from the store; will retry', {
@@ -144,18 +146,20 @@ export class StoreLoads {
     const start = (isCompacted ? startOffset : tailStart) as Offset;
     if (log().lastRecordEpoch > leaderEpoch) return;
     if (start > 0 && log().logEndOffset <= start) {
-      await log().make();
+      await log().prepareForAppends();
       log().truncateFullyAndStartAt(start, producers);
       partition.logLoaded();
     }
     const gapsBelow = Math.min(Math.max(backup.gapsBelow, root.gapsBelow), endOffset);
     if (gapsBelow > start) await log().allowGapsBelow(gapsBelow as Offset);
     for await (const batches of readBackup(objects, backup, log().logEndOffset)) {
-      if (!log().acceptsNow(batches.length)) await log().make();
+      if (!log().acceptsNow(batches.length)) await log().prepareForAppends();
       appendFromLeader(log(), batches, clock.wallMs(), leaderEpoch as LeaderEpoch);
     }
     if (log().logEndOffset < endOffset)
-      throw unavailable(`its point ends at offset ${log().logEndOffset}, not ${endOffset}`);
+      throw storeUnavailableError(
+        `its point ends at offset ${log().logEndOffset}, not ${endOffset}`,
+      );
     log().deleteRecordsBefore(start);
     if (outcomes !== undefined) this.#endTransactions(log(), backup, outcomes);
   }
@@ -205,4 +209,4 @@ export class StoreLoads {
 }
 
 const lacksUploads = (partition: Partition): boolean =>
-  partition.pointer.isTiered && !continuesUploads(partition, partition.pointer);
+  partition.pointer.isTiered && !isConsistentWithUploads(partition, partition.pointer);

@@ -3,11 +3,11 @@
  * leader reads the uploads back from the object store, and replaces damaged ones from its disk.
  * Followers delete only what their leader has deleted.
  */
-import { unavailable } from '@relevo/archive/objects';
+import { storeUnavailableError } from '@relevo/archive/objects';
 import { firstDamage } from '@relevo/archive/read-back';
-import type { CheckedSpan } from '@relevo/archive/read-back';
+import type { VerifiedSpan } from '@relevo/archive/read-back';
 import { Semaphore } from '@relevo/base/semaphore';
-import { hasStoreUpkeep } from '@relevo/controller/cluster/features';
+import { supportsStoreUpkeep } from '@relevo/controller/cluster/features';
 import { hasRemotePart } from '@relevo/controller/parts/archive';
 import type { Partition } from '../partition.ts';
 import type { ArchiveParts } from './archive-parts.ts';
@@ -16,24 +16,24 @@ import type { Uploader } from './uploader.ts';
 /** Uploaded segments are verified and then deleted locally in steps of this size, to free disk space early. */
 const STEP_BYTES = 64 * 1024 * 1024;
 
-export interface UploadChecksDeps extends ArchiveParts {
+export interface UploadVerifierDeps extends ArchiveParts {
   readonly applyRetention: (partition: Partition) => void;
   /** Returns the offset up to which the partition's records may currently be uploaded. */
   readonly uploadLimitOf: (partition: Partition) => number;
-  readonly reportDamage: (partition: Partition, damage: CheckedSpan) => void;
+  readonly reportDamage: (partition: Partition, damage: VerifiedSpan) => void;
 }
 
-export class UploadChecks {
+export class UploadVerifier {
   /** The offset below which uploads were just verified, so that local segments may be deleted. Otherwise 0. */
-  checkedTo = 0;
+  verifiedUpTo = 0;
   /** The size of the segments that local retention would delete once their uploads are verified. */
-  wantedBytes = 0;
+  bytesAwaitingVerification = 0;
   readonly #uploader: Uploader;
-  readonly #deps: UploadChecksDeps;
+  readonly #deps: UploadVerifierDeps;
   readonly #turns = new Semaphore(1);
   #damage: string | undefined;
 
-  constructor(uploader: Uploader, deps: UploadChecksDeps) {
+  constructor(uploader: Uploader, deps: UploadVerifierDeps) {
     this.#uploader = uploader;
     this.#deps = deps;
   }
@@ -46,7 +46,7 @@ export class UploadChecks {
   get isDue(): boolean {
     const { leads, partition } = this.#uploader;
     if (!leads || !partition.knowsLatest) return false;
-    return this.damage !== undefined || this.#wantedTo() > partition.localLogStartOffset;
+    return this.damage !== undefined || this.#nextVerifyEnd() > partition.localLogStartOffset;
   }
 
   /** Repairs known damage in the object store. If there is none, verifies the uploads of the oldest local segments. */
@@ -76,16 +76,16 @@ export class UploadChecks {
     // `relevo backup reset`, discards all uploads, so the local segments must not be deleted.
     await catalog.checkRegistered(generation ?? 'none');
     this.#uploader.checkLeads();
-    const end = this.#wantedTo();
+    const end = this.#nextVerifyEnd();
     const damage = await this.#check(partition.localLogStartOffset, end);
     // Keep the local segments if `relevo backup reset` has discarded all uploads during the check.
     if (generation !== image().archive?.generation) return;
     this.#damage ??= damage?.problem;
     if (this.damage !== undefined) return;
-    this.wantedBytes = 0;
-    this.checkedTo = end;
+    this.bytesAwaitingVerification = 0;
+    this.verifiedUpTo = end;
     this.#deps.applyRetention(partition);
-    this.checkedTo = 0;
+    this.verifiedUpTo = 0;
   }
 
   async #repair(): Promise<void> {
@@ -114,19 +114,19 @@ export class UploadChecks {
   }
 
   /** Replaces a damaged offset range in the object store with the records from the local log. */
-  #uploadAgain({ startOffset, endOffset, problem: why }: CheckedSpan): Promise<void> {
+  #uploadAgain({ startOffset, endOffset, problem: why }: VerifiedSpan): Promise<void> {
     const uploader = this.#uploader;
     const { partition } = uploader;
     const { image, logger, uploadLimitOf } = this.#deps;
     return uploader.exclusively(async () => {
       const { pointer, localLogStartOffset, name } = partition;
       if (!hasRemotePart(pointer)) return;
-      if (!hasStoreUpkeep(image()))
-        throw unavailable(`${why}, or upgrade all nodes, which then repair it`);
+      if (!supportsStoreUpkeep(image()))
+        throw storeUnavailableError(`${why}, or upgrade all nodes, which then repair it`);
       const from = Math.max(Math.min(startOffset, pointer.endOffset), localLogStartOffset);
       const upTo = uploadLimitOf(partition);
       if (upTo < pointer.endOffset)
-        throw unavailable('its leader does not know yet what is committed');
+        throw storeUnavailableError('its leader does not know yet what is committed');
       if (from >= Math.min(upTo, endOffset)) return;
       await uploader.uploadAgain({ startOffset: from, endOffset }, upTo);
       uploader.lostManifest = undefined;
@@ -134,7 +134,7 @@ export class UploadChecks {
     });
   }
 
-  async #check(from: number, endOffset: number): Promise<CheckedSpan | undefined> {
+  async #check(from: number, endOffset: number): Promise<VerifiedSpan | undefined> {
     const { manifest, startOffset } = this.#uploader.partition.pointer;
     const span = { startOffset: Math.max(from, startOffset), endOffset };
     const damage = await firstDamage(this.#deps, manifest, span);
@@ -143,10 +143,12 @@ export class UploadChecks {
   }
 
   /** Returns the end offset of the next uploaded segments to verify, so that local retention can delete them. */
-  #wantedTo(): number {
+  #nextVerifyEnd(): number {
     const { log, pointer } = this.#uploader.partition;
     let end = 0;
-    let leftBytes = hasRemotePart(pointer) ? Math.min(this.wantedBytes, STEP_BYTES) : 0;
+    let leftBytes = hasRemotePart(pointer)
+      ? Math.min(this.bytesAwaitingVerification, STEP_BYTES)
+      : 0;
     if (leftBytes === 0) return end;
     for (const { nextOffset, sizeBytes } of log.segments) {
       if (leftBytes <= 0 || nextOffset > pointer.endOffset) break;

@@ -3,28 +3,28 @@
  * `backup.retention.ms`. Objects are immutable, so they would otherwise keep records that
  * compaction has removed, and the oldest object would keep records below the log start.
  */
-import { firstOffsetOf } from '@relevo/archive/keys';
-import { isLost } from '@relevo/archive/objects';
+import { firstOffsetOfKey } from '@relevo/archive/keys';
+import { isMissingOrDamaged } from '@relevo/archive/objects';
 import { firstDamage } from '@relevo/archive/read-back';
 import { utf8Encode } from '@relevo/base/bytes';
-import type { UploadChecksDeps } from './upload-checks.ts';
-import { startingAt } from './uploader.ts';
+import type { UploadVerifierDeps } from './upload-checks.ts';
+import { withStartOffset } from './uploader.ts';
 import type { Uploader } from './uploader.ts';
 
-export class UploadRefresh {
+export class UploadPurger {
   readonly #uploader: Uploader;
-  readonly #parts: UploadChecksDeps;
+  readonly #parts: UploadVerifierDeps;
   /** The wall time at which deleted records were last purged from the partition's data in the object store. */
-  #cleanMs = 0;
+  #lastPurgeMs = 0;
   /** The end offset of the oldest uploaded object. If rewriting that object fails, it is checked for damage. */
   #firstRangeEnd = 0;
   /** A jitter factor between 0.75 and 1 for the interval, so that partitions do not all upload at once. */
-  readonly #share: number;
+  readonly #jitterFactor: number;
 
-  constructor(uploader: Uploader, parts: UploadChecksDeps) {
+  constructor(uploader: Uploader, parts: UploadVerifierDeps) {
     this.#uploader = uploader;
     this.#parts = parts;
-    this.#share = 1 - (parts.crc32c(utf8Encode(uploader.partition.name)) % 250) / 1000;
+    this.#jitterFactor = 1 - (parts.crc32c(utf8Encode(uploader.partition.name)) % 250) / 1000;
   }
 
   get isDue(): boolean {
@@ -34,7 +34,9 @@ export class UploadRefresh {
   get dueInMs(): number {
     const { pointer, logStartOffset } = this.#uploader.partition;
     if (pointer.manifest === undefined) return Infinity;
-    return logStartOffset > 0 || this.#mayHoldCompacted ? this.#leftMs(this.#cleanMs) : Infinity;
+    return logStartOffset > 0 || this.#mayHoldCompacted
+      ? this.#msUntilPurge(this.#lastPurgeMs)
+      : Infinity;
   }
 
   /** Purges deleted records from the partition's uploads. The caller must hold the `Uploader.exclusively` lock. */
@@ -42,11 +44,11 @@ export class UploadRefresh {
     const { clock, reportDamage } = this.#parts;
     const beganMs = clock.wallMs();
     try {
-      this.#cleanMs = (await this.#refresh()) ?? beganMs;
+      this.#lastPurgeMs = (await this.#purge()) ?? beganMs;
     } catch (error) {
-      if (!isLost(error)) throw error;
+      if (!isMissingOrDamaged(error)) throw error;
       const { partition } = this.#uploader;
-      if (!partition.pointer.isTiered) return this.#uploader.startOver();
+      if (!partition.pointer.isTiered) return this.#uploader.restartBackup();
       const damage = await firstDamage(this.#parts, partition.pointer.manifest, {
         startOffset: partition.pointer.startOffset,
         endOffset: Math.max(this.#firstRangeEnd, partition.pointer.startOffset + 1),
@@ -57,25 +59,25 @@ export class UploadRefresh {
   }
 
   /** Purges deleted records from the object store, unless that was done recently: then it returns when that was. */
-  async #refresh(): Promise<number | undefined> {
+  async #purge(): Promise<number | undefined> {
     const uploader = this.#uploader;
     const { remote } = this.#parts;
     const { partition } = uploader;
     // Use the log's own start offset. The one stored for the uploads may lag behind it.
     const pointer = {
       ...partition.pointer,
-      ...startingAt(partition.pointer, partition.logStartOffset),
+      ...withStartOffset(partition.pointer, partition.logStartOffset),
     };
     const { refreshedMs = 0 } = pointer.manifest ? await remote.page(pointer.manifest) : {};
-    if (this.#leftMs(refreshedMs) > 0) return refreshedMs;
+    if (this.#msUntilPurge(refreshedMs) > 0) return refreshedMs;
     const first = await remote.ranges(pointer).next();
     uploader.checkLeads();
     this.#firstRangeEnd = first.done === true ? 0 : first.value.endOffset;
     // The index of the uploads is stored in an object that may also hold records. Find the offset
     // of its first record: if that is deleted, the index must move so that the object can be
     // removed.
-    const rootFrom = pointer.manifest ? firstOffsetOf(pointer.manifest.key) : Infinity;
-    if (this.#mayHoldCompacted) await uploader.startOver();
+    const rootFrom = pointer.manifest ? firstOffsetOfKey(pointer.manifest.key) : Infinity;
+    if (this.#mayHoldCompacted) await uploader.restartBackup();
     else if (
       first.done !== true &&
       Math.min(first.value.startOffset, rootFrom) < pointer.startOffset
@@ -95,8 +97,8 @@ export class UploadRefresh {
    * Returns the time until the next purge of deleted records, given that the last was at `wallMs`.
    * `Math.abs` keeps a future timestamp, from a wrong clock, from postponing the purge.
    */
-  #leftMs(wallMs: number): number {
+  #msUntilPurge(wallMs: number): number {
     const { clock, options } = this.#parts;
-    return this.#share * options.refreshMs - Math.abs(clock.wallMs() - wallMs);
+    return this.#jitterFactor * options.refreshMs - Math.abs(clock.wallMs() - wallMs);
   }
 }

@@ -3,20 +3,24 @@
  * archive pointer, the metadata entry that says what is uploaded. A new leader can rely on that
  * pointer at once, because after an election the controller accepts no updates from earlier epochs.
  */
-import { rangeKey } from '@relevo/archive/keys';
-import type { Scope } from '@relevo/archive/keys';
-import { bytesOf } from '@relevo/archive/manifest';
+import { rangeObjectKey } from '@relevo/archive/keys';
+import type { ObjectKeyScope } from '@relevo/archive/keys';
+import { totalEntryBytes } from '@relevo/archive/manifest';
 import {
-  joinedWith,
-  restOf,
+  concatManifests,
+  manifestSuffix,
   trimFirstRange,
-  truncatedRoot,
+  truncatedManifestRoot,
   withoutLostProducers,
 } from '@relevo/archive/manifest-edits';
-import { isLost, unavailable, unlessLost } from '@relevo/archive/objects';
+import {
+  isMissingOrDamaged,
+  storeUnavailableError,
+  undefinedIfLost,
+} from '@relevo/archive/objects';
 import { BLOCK_BYTES, RangeWriter } from '@relevo/archive/range-writer';
-import type { Block } from '@relevo/archive/range-writer';
-import type { Span } from '@relevo/archive/read-back';
+import type { BatchBlock } from '@relevo/archive/range-writer';
+import type { OffsetSpan } from '@relevo/archive/read-back';
 import { assert, defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
@@ -28,9 +32,9 @@ import { endOffsetOf } from '@relevo/record/validate';
 import { manifest as emptyManifest } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Manifest, ManifestEntry } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { LeaderRole } from '../leader-role.ts';
-import { bytesFrom } from '../log-sizes.ts';
+import { estimateBytesFrom } from '../log-sizes.ts';
 import type { Partition } from '../partition.ts';
-import { continuesUploads } from './archive-parts.ts';
+import { isConsistentWithUploads } from './archive-parts.ts';
 import type { ArchiveParts } from './archive-parts.ts';
 
 /**
@@ -44,7 +48,7 @@ const DISTANT_RANGES_PER_COMMIT = 16;
  * Describes a partition's records in the object store: their index (the manifest), offset range,
  * last leader epoch and size.
  */
-export type Uploaded = Pick<
+export type UploadedLog = Pick<
   ArchivePointer,
   'manifest' | 'startOffset' | 'endOffset' | 'lastEpoch' | 'bytes'
 >;
@@ -65,7 +69,7 @@ export class Uploader {
   #isTiering = false;
   #uploadsTo = Infinity;
   /** Caches the last lookup of the nearest batch boundary at or below an offset. */
-  #floor = { offset: 0, boundary: 0 };
+  #cachedBatchBoundary = { offset: 0, boundary: 0 };
   /** The time since which records have been waiting for their upload to the object store. */
   #waitingSinceMs: number | undefined;
 
@@ -97,17 +101,17 @@ export class Uploader {
    * If they are only a backup and no longer match the log, the result is empty, so uploading starts
    * over.
    */
-  get uploaded(): Uploaded {
+  get uploaded(): UploadedLog {
     const { partition } = this;
     const { pointer, log, logStartOffset } = partition;
     if (hasRemotePart(pointer)) return pointer;
     const fits =
       pointer.manifest !== undefined &&
       pointer.endOffset > logStartOffset &&
-      continuesUploads(partition, pointer) &&
+      isConsistentWithUploads(partition, pointer) &&
       this.removedBelow <= pointer.endOffset &&
       !(log.config.isCompacted && pointer.bytes > 2 * log.sizeBytes);
-    return fits ? startingAt(pointer, logStartOffset) : nothingAt(logStartOffset);
+    return fits ? withStartOffset(pointer, logStartOffset) : emptyUploadedLog(logStartOffset);
   }
 
   /**
@@ -120,29 +124,32 @@ export class Uploader {
   }
 
   /** Caps an upload's end offset, to exclude records of a mirrored topic that a cluster failover may truncate. */
-  #belowRewinds(end: number): number {
+  #capAtRewindFloor(end: number): number {
     const { rewindFloor: offset, log } = this.partition;
     if (end <= offset) return end;
     try {
-      if (offset !== this.#floor.offset)
-        this.#floor = { offset, boundary: log.boundaryBelow(offset as Offset) };
+      if (offset !== this.#cachedBatchBoundary.offset)
+        this.#cachedBatchBoundary = { offset, boundary: log.boundaryBelow(offset as Offset) };
     } catch (error) {
       // The log reports a read error itself. Keep the previous batch boundary as the upload limit.
       if (!(error instanceof LogError)) throw error;
     }
-    return Math.min(offset, this.#floor.boundary);
+    return Math.min(offset, this.#cachedBatchBoundary.boundary);
   }
 
   /** About how many bytes below `end` are due for upload. */
   dueBytes(end: number): number {
-    const upTo = this.#belowRewinds(end);
+    const upTo = this.#capAtRewindFloor(end);
     const { partition } = this;
     const { clock, options } = this.#parts;
     const from = Math.max(this.uploaded.endOffset, partition.localLogStartOffset);
     if (from >= upTo) return 0;
     const nowMs = clock.monotonicMs();
     this.#waitingSinceMs ??= nowMs;
-    const bytes = Math.max(1, bytesFrom(partition, from) - bytesFrom(partition, upTo));
+    const bytes = Math.max(
+      1,
+      estimateBytesFrom(partition, from) - estimateBytesFrom(partition, upTo),
+    );
     // Upload as soon as a closed segment has records that are not uploaded. Local retention may
     // have rolled the segment in order to delete it, and cannot do so before the upload.
     const hasRolled = partition.isTiered && from < (partition.log.segments.at(-1)?.baseOffset ?? 0);
@@ -155,7 +162,7 @@ export class Uploader {
     const { clock, options } = this.#parts;
     const { localLogStartOffset, logEndOffset } = this.partition;
     if (Math.max(this.uploaded.endOffset, localLogStartOffset) >= logEndOffset) return Infinity;
-    if (this.#belowRewinds(logEndOffset) < logEndOffset) return 0;
+    if (this.#capAtRewindFloor(logEndOffset) < logEndOffset) return 0;
     return (this.#waitingSinceMs ?? -Infinity) + options.rangeMs - clock.monotonicMs();
   }
 
@@ -175,7 +182,7 @@ export class Uploader {
    * not be above the last stable offset. Call it within `exclusively`.
    */
   async upload(end: number): Promise<void> {
-    const upTo = this.#belowRewinds(end);
+    const upTo = this.#capAtRewindFloor(end);
     const { partition } = this;
     const scope = this.#scope;
     const { manifest: replaced } = partition.pointer;
@@ -192,8 +199,9 @@ export class Uploader {
         (--rangesLeft > 0 && this.#fillsRange(after.endOffset, upTo))
       );
     } catch (error) {
-      if (isLost(error) && hasRemotePart(partition.pointer)) this.lostManifest = error.message;
-      else if (isLost(error)) await this.startOver();
+      if (isMissingOrDamaged(error) && hasRemotePart(partition.pointer))
+        this.lostManifest = error.message;
+      else if (isMissingOrDamaged(error)) await this.restartBackup();
       throw error;
     } finally {
       this.#uploadsTo = Infinity;
@@ -202,14 +210,14 @@ export class Uploader {
       const isOvertaken = before.manifest !== undefined && this.removedBelow > before.endOffset;
       if (now.manifest?.key !== replaced?.key || (isOvertaken && !now.isTiered)) return undefined;
       const isTiered = hasRemotePart(now) || partition.isTiered;
-      return { ...startingAt(after, partition.logStartOffset), isTiered };
+      return { ...withStartOffset(after, partition.logStartOffset), isTiered };
     }, scope);
     this.#waitingSinceMs = undefined;
   }
 
   /** Discards the partition's backup, so that the whole log is uploaded again. Does nothing for tiered data. */
-  startOver(): Promise<void> {
-    return this.commit((now) => (hasRemotePart(now) ? undefined : nothingAt(0)));
+  restartBackup(): Promise<void> {
+    return this.commit((now) => (hasRemotePart(now) ? undefined : emptyUploadedLog(0)));
   }
 
   /**
@@ -217,24 +225,28 @@ export class Uploader {
    * cannot be reused, their records are uploaded again too, at most to offset `upTo`. A single
    * metadata update then switches to the new objects. The caller must hold the `exclusively` lock.
    */
-  async uploadAgain(damaged: Span, upTo: number): Promise<void> {
+  async uploadAgain(damaged: OffsetSpan, upTo: number): Promise<void> {
     const { objects, clock, slots, put } = this.#parts;
     const scope = this.#scope;
     const { pointer, log } = this.partition;
-    const root = await truncatedRoot(objects, pointer, damaged.startOffset, clock.wallMs());
+    const root = await truncatedManifestRoot(objects, pointer, damaged.startOffset, clock.wallMs());
     // Reuse the objects after the damaged range, unless compaction has changed that range in the
     // local log. The re-uploaded batches might then not end exactly where the next object begins.
     const rest =
       damaged.startOffset < log.gapsBelow
         ? undefined
-        : await unlessLost(restOf(objects, pointer, damaged.endOffset));
-    const limit = rest?.startOffset ?? Math.max(this.#belowRewinds(upTo), pointer.endOffset);
-    const kept = { ...pointer, endOffset: damaged.startOffset, bytes: bytesOf(root.entries) };
+        : await undefinedIfLost(manifestSuffix(objects, pointer, damaged.endOffset));
+    const limit = rest?.startOffset ?? Math.max(this.#capAtRewindFloor(upTo), pointer.endOffset);
+    const kept = {
+      ...pointer,
+      endOffset: damaged.startOffset,
+      bytes: totalEntryBytes(root.entries),
+    };
     let after = await slots.run(() => this.#addRange(kept, limit, scope, root));
     while (after.endOffset < Math.min(limit, pointer.endOffset))
       after = await slots.run(() => this.#addRange(after, limit, scope));
     if (rest !== undefined) {
-      const joined = await joinedWith(objects, after, rest, this.#newKey(scope, limit));
+      const joined = await concatManifests(objects, after, rest, this.#newKey(scope, limit));
       await Promise.all(joined.objects.map(put));
       after = { ...pointer, manifest: joined.manifest };
     }
@@ -281,23 +293,23 @@ export class Uploader {
     upTo: number,
     bytesMax: number = BLOCK_BYTES,
     taken: Uint8Array[] = [],
-  ): Promise<Block> {
+  ): Promise<BatchBlock> {
     this.checkLeads();
     const { log, name } = this.partition;
     const { memory } = this.#parts;
     let last: Uint8Array = new Uint8Array(0);
-    const allocate = (length: number): Uint8Array => (last = memory.take(length));
+    const allocate = (length: number): Uint8Array => (last = memory.acquire(length));
     const range = { from: from as Offset, upTo: upTo as Offset };
     const read = await log.readInto({ ...range, maxBytes: bytesMax, atLeastOne: true, allocate });
     assert(read !== undefined, 'an upload always gets memory');
     this.checkLeads();
     const end = endOffsetOf(read);
     if (end === undefined || from < log.localLogStartOffset)
-      throw unavailable(`offset ${from} of ${name} was deleted during its upload`);
+      throw storeUnavailableError(`offset ${from} of ${name} was deleted during its upload`);
     // Copy a small result: a view would keep the whole read buffer in memory.
     const batches = 2 * read.length < read.buffer.byteLength ? new Uint8Array(read) : read;
     if (batches === read) taken.push(last);
-    else memory.give(last);
+    else memory.release(last);
     return { startOffset: from, batches, aborted: log.transactions.aborted.between(from, end) };
   }
 
@@ -309,7 +321,7 @@ export class Uploader {
    */
   commit(
     change: (current: ArchivePointer) => Partial<ArchivePointer> | undefined,
-    scope?: Scope,
+    scope?: ObjectKeyScope,
   ): Promise<void> {
     const { partition } = this;
     return this.#commits.run(async () => {
@@ -354,22 +366,22 @@ export class Uploader {
     throw new ApiError('NOT_LEADER_OR_FOLLOWER', message);
   }
 
-  get #scope(): Scope {
+  get #scope(): ObjectKeyScope {
     return defined(this.#parts.image().archive, 'the archive of an upload');
   }
 
-  #replace(before: ArchivePointer, after: Uploaded, scope: Scope): Promise<void> {
+  #replace(before: ArchivePointer, after: UploadedLog, scope: ObjectKeyScope): Promise<void> {
     return this.commit(({ manifest, startOffset, isTiered }) => {
       if (manifest?.key === before.manifest?.key && isTiered === before.isTiered)
-        return startingAt(after, startOffset);
-      throw unavailable(`${this.partition.name} has changed during its upload`);
+        return withStartOffset(after, startOffset);
+      throw storeUnavailableError(`${this.partition.name} has changed during its upload`);
     }, scope);
   }
 
-  #newKey(scope: Scope, offset: number): string {
+  #newKey(scope: ObjectKeyScope, offset: number): string {
     const { topicId, number: partition } = this.partition;
     const { leaderEpoch } = this.#role.replica;
-    return rangeKey(scope, { topicId, partition, offset, leaderEpoch }, this.#parts.random);
+    return rangeObjectKey(scope, { topicId, partition, offset, leaderEpoch }, this.#parts.random);
   }
 
   #compactedBelow(): number {
@@ -381,7 +393,8 @@ export class Uploader {
     const { partition } = this;
     if (from >= upTo || from < partition.localLogStartOffset) return false;
     return (
-      bytesFrom(partition, from) - bytesFrom(partition, upTo) >= this.#parts.options.rangeBytes
+      estimateBytesFrom(partition, from) - estimateBytesFrom(partition, upTo) >=
+      this.#parts.options.rangeBytes
     );
   }
 
@@ -390,11 +403,11 @@ export class Uploader {
    * manifest (the index of the uploads). `edited` is a manifest to use instead of the stored one.
    */
   async #addRange(
-    before: Uploaded,
+    before: UploadedLog,
     upTo: number,
-    scope: Scope,
+    scope: ObjectKeyScope,
     edited?: Manifest,
-  ): Promise<Uploaded> {
+  ): Promise<UploadedLog> {
     const { objects, remote, options, clock, crc32c, memory, put } = this.#parts;
     const root =
       edited ??
@@ -418,12 +431,12 @@ export class Uploader {
       knowsProducer: (id) => log.producers.knows(id),
     });
     await Promise.all(finished.map(put));
-    for (const block of taken) memory.give(block);
+    for (const block of taken) memory.release(block);
     return { manifest, startOffset, endOffset: offset, lastEpoch: range.lastEpoch, bytes };
   }
 }
 
-export const nothingAt = (offset: number): Uploaded => ({
+export const emptyUploadedLog = (offset: number): UploadedLog => ({
   manifest: undefined,
   startOffset: offset,
   endOffset: offset,
@@ -435,7 +448,9 @@ export const nothingAt = (offset: number): Uploaded => ({
  * Returns the description of a partition's uploaded records with its start moved up to `offset`.
  * Its size in bytes may be too high until retention next runs.
  */
-export function startingAt(uploaded: Uploaded, offset: number): Uploaded {
+export function withStartOffset(uploaded: UploadedLog, offset: number): UploadedLog {
   if (offset <= uploaded.startOffset) return uploaded;
-  return offset < uploaded.endOffset ? { ...uploaded, startOffset: offset } : nothingAt(offset);
+  return offset < uploaded.endOffset
+    ? { ...uploaded, startOffset: offset }
+    : emptyUploadedLog(offset);
 }

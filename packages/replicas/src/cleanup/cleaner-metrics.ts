@@ -65,7 +65,7 @@ export class CleanerMetrics {
   }
 
   /** Updates the gauges after the cleaner has searched for logs to compact. */
-  looked(totals: {
+  recordScan(totals: {
     readonly uncleanable: number;
     readonly uncleanableBytes: number;
     readonly delayMs: number;
@@ -76,7 +76,7 @@ export class CleanerMetrics {
   }
 
   /** Records the outcome of one compaction pass over a log. */
-  passed(end: PassEnd, of: { readonly seconds: number; readonly mapShare: number }): void {
+  recordPass(end: PassEnd, of: { readonly seconds: number; readonly mapShare: number }): void {
     if (end.kind === 'failed') this.#failures.add(1);
     if (end.kind !== 'done') return;
     this.#passes.add(1);

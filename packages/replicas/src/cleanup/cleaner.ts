@@ -12,7 +12,7 @@ import type { Clock, Logger, Random, TimerHandle, Timers } from '@relevo/base/po
 import { SECRET_BYTES } from '@relevo/log/compaction/key-digest';
 import { LogError } from '@relevo/log/files/log-error';
 import type { PassEnd } from '@relevo/log/compaction/compaction-pass';
-import type { Dirt } from '@relevo/log/compaction/compaction-plan';
+import type { DirtyRange } from '@relevo/log/compaction/compaction-plan';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import type { BrokerArchive } from '../archive/broker-archive.ts';
@@ -20,7 +20,7 @@ import type { BackgroundWork } from '../quiescence.ts';
 import type { CleanerMetrics } from './cleaner-metrics.ts';
 import type { Partition } from '../partition.ts';
 import type { PartitionTable } from '../partition-table.ts';
-import { TurnPace } from '../turn-pace.ts';
+import { TimeSlicer } from '../turn-pace.ts';
 
 /** Delay before a log is compacted again after a failed or interrupted pass. */
 const RETRY_MS = 60_000;
@@ -33,7 +33,7 @@ export const CLEANER_SLICE_MS = 3;
  */
 const PAUSE_MIN_MS = 2;
 
-export interface CleanerOptions {
+export interface LogCleanerOptions {
   /** `log.cleaner.backoff.ms`. */
   readonly intervalMs: number;
   /** `log.cleaner.dedupe.buffer.size`. */
@@ -42,7 +42,7 @@ export interface CleanerOptions {
   readonly bytesPerSecond: number;
 }
 
-export interface CleanerDeps {
+export interface LogCleanerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -67,49 +67,51 @@ export interface CleanerDeps {
 
 interface Candidate {
   readonly partition: Partition;
-  readonly dirt: Dirt;
+  readonly dirt: DirtyRange;
 }
 
-export class Cleaner implements BackgroundWork {
-  readonly #deps: CleanerDeps;
-  readonly #options: CleanerOptions;
+export class LogCleaner implements BackgroundWork {
+  readonly #deps: LogCleanerDeps;
+  readonly #options: LogCleanerOptions;
   /** When to compact a log again whose last compaction has failed, on the monotonic clock. */
   readonly #retries = new WeakMap<PartitionLog, number>();
   /** For each log, the offset up to which compaction was explicitly requested, regardless of the dirty ratio. */
-  readonly #demanded = new WeakMap<PartitionLog, Offset>();
+  readonly #requestedUpTo = new WeakMap<PartitionLog, Offset>();
   /** The share of each log that was not compacted when the cleaner last looked at it. */
-  readonly #dirtyShares = new WeakMap<PartitionLog, number>();
+  readonly #dirtyRatios = new WeakMap<PartitionLog, number>();
   #isCompacting = false;
   #timer: TimerHandle | undefined;
   /** Wakes the running compaction if it is sleeping because of its rate limit. */
   #resume: () => void = () => undefined;
   #closed = false;
 
-  constructor(deps: CleanerDeps, options: CleanerOptions) {
+  constructor(deps: LogCleanerDeps, options: LogCleanerOptions) {
     this.#deps = deps;
     this.#options = options;
-    deps.cleanerMetrics.measureDirtyShare(() => this.#highestDirtyShare());
+    deps.cleanerMetrics.measureDirtyShare(() => this.#highestDirtyRatio());
   }
 
   start(): void {
-    this.#after(this.#options.intervalMs);
+    this.#schedule(this.#options.intervalMs);
   }
 
   /** Requests compaction up to the offset `upTo` soon. Shortens any backoff after a failure to `retryMs`. */
   demand(log: PartitionLog, upTo: Offset, retryMs: number): void {
-    this.#demanded.set(log, upTo);
+    this.#requestedUpTo.set(log, upTo);
     const latestMs = this.#deps.clock.monotonicMs() + retryMs;
     this.#retries.set(log, Math.min(this.#retries.get(log) ?? 0, latestMs));
     if (this.#isCompacting) return;
     this.#timer?.cancel();
-    this.#after(DEMAND_DELAY_MS);
+    this.#schedule(DEMAND_DELAY_MS);
   }
 
   dueInMs(partition: Partition): number {
     const { log } = partition;
     if (!log.config.isCompacted) return Infinity;
     const nowMs = this.#expiryMsOf(partition);
-    return this.#dirtOf(partition, nowMs)?.isDue === false ? log.compaction.dueInMs(nowMs) : 0;
+    return this.#measureDirty(partition, nowMs)?.isDue === false
+      ? log.compaction.dueInMs(nowMs)
+      : 0;
   }
 
   close(): void {
@@ -118,23 +120,23 @@ export class Cleaner implements BackgroundWork {
     this.#resume();
   }
 
-  #after(delayMs: number): void {
-    if (!this.#closed) this.#timer = this.#deps.timers.after(delayMs, this.#look);
+  #schedule(delayMs: number): void {
+    if (!this.#closed) this.#timer = this.#deps.timers.after(delayMs, this.#scanLogs);
   }
 
-  readonly #look = (): void => {
+  readonly #scanLogs = (): void => {
     if (this.#closed) return;
     const { isAllowed, isRecovering } = this.#deps;
     const next = isRecovering() || !isAllowed() ? undefined : this.#next();
-    if (next === undefined) this.#after(this.#options.intervalMs);
+    if (next === undefined) this.#schedule(this.#options.intervalMs);
     else void this.#compact(next);
   };
 
-  #highestDirtyShare(): number {
+  #highestDirtyRatio(): number {
     let highest = 0;
     for (const partition of this.#deps.table.values())
       if (partition.isOpen && partition.failure === undefined && partition.log.config.isCompacted)
-        highest = Math.max(highest, this.#dirtyShares.get(partition.log) ?? 0);
+        highest = Math.max(highest, this.#dirtyRatios.get(partition.log) ?? 0);
     return highest;
   }
 
@@ -144,7 +146,7 @@ export class Cleaner implements BackgroundWork {
     const totals = { uncleanable: 0, uncleanableBytes: 0, delayMs: 0 };
     for (const partition of table.awake()) {
       const nowMs = this.#expiryMsOf(partition);
-      const dirt = this.#dirtOf(partition, nowMs);
+      const dirt = this.#measureDirty(partition, nowMs);
       if (dirt === undefined) continue;
       totals.delayMs = Math.max(totals.delayMs, overdueMs(partition.log, dirt, nowMs));
       const isDue = dirt.isDue || (dirt.areTombstonesDue && this.#dropsTombstones(partition));
@@ -155,7 +157,7 @@ export class Cleaner implements BackgroundWork {
         next = { partition, dirt };
       }
     }
-    cleanerMetrics.looked(totals);
+    cleanerMetrics.recordScan(totals);
     return next;
   }
 
@@ -184,7 +186,7 @@ export class Cleaner implements BackgroundWork {
    * Returns how much of the log awaits compaction. Undefined if its topic is not compacted, or the
    * log cannot be compacted now.
    */
-  #dirtOf(partition: Partition, nowMs: number): Dirt | undefined {
+  #measureDirty(partition: Partition, nowMs: number): DirtyRange | undefined {
     if (!partition.isOpen || partition.failure !== undefined) return undefined;
     const { log, highWatermark } = partition;
     if (!log.config.isCompacted || log.state !== 'online') return undefined;
@@ -195,8 +197,8 @@ export class Cleaner implements BackgroundWork {
         partition.rewindFloor,
         this.#deps.archive.readsUpTo(partition),
       );
-      const dirt = log.compaction.dirt(end as Offset, nowMs, this.#demanded.get(log));
-      this.#dirtyShares.set(log, dirt.dirtyShare);
+      const dirt = log.compaction.dirtyRange(end as Offset, nowMs, this.#requestedUpTo.get(log));
+      this.#dirtyRatios.set(log, dirt.dirtyShare);
       return dirt;
     } catch (error) {
       // Skip this log. If the error took it offline, the log has reported that itself.
@@ -218,15 +220,15 @@ export class Cleaner implements BackgroundWork {
       expiryMs: this.#expiryMsOf(partition),
       dropsTombstones: this.#dropsTombstones(partition),
     });
-    const pace = new TurnPace(this.#deps, CLEANER_SLICE_MS);
+    const pace = new TimeSlicer(this.#deps, CLEANER_SLICE_MS);
     const pieces = pass.run();
     let dueMs = startedMs;
     for (;;) {
       const next = await pieces.next();
       if (next.done === true) {
         const seconds = (clock.monotonicMs() - startedMs) / 1000;
-        cleanerMetrics.passed(next.value, { seconds, mapShare: pass.mapShare });
-        this.#ended({ name: partition.name, log }, next.value, seconds);
+        cleanerMetrics.recordPass(next.value, { seconds, mapShare: pass.mapUtilization });
+        this.#logOutcome({ name: partition.name, log }, next.value, seconds);
         break;
       }
       const { bytesRead, bytesWritten } = next.value;
@@ -243,10 +245,10 @@ export class Cleaner implements BackgroundWork {
     // Compaction changes when the log's tombstones expire, so its next cleanup must be rescheduled.
     partition.wake();
     this.#isCompacting = false;
-    this.#after(0);
+    this.#schedule(0);
   }
 
-  #pause(delayMs: number, pace: TurnPace): Promise<void> | undefined {
+  #pause(delayMs: number, pace: TimeSlicer): Promise<void> | undefined {
     if (delayMs < PAUSE_MIN_MS) return pace.yieldIfDue();
     return new Promise((resume) => {
       this.#resume = resume;
@@ -255,7 +257,7 @@ export class Cleaner implements BackgroundWork {
   }
 
   /** Logs the outcome of a compaction. If it did not complete, delays the next attempt for that log. */
-  #ended(
+  #logOutcome(
     { name, log }: { readonly name: string; readonly log: PartitionLog },
     end: PassEnd,
     seconds: number,
@@ -275,9 +277,9 @@ export class Cleaner implements BackgroundWork {
 }
 
 /** How long the oldest record has waited beyond `max.compaction.lag.ms`. */
-function overdueMs({ config }: PartitionLog, { oldestMs }: Dirt, nowMs: number): number {
+function overdueMs({ config }: PartitionLog, { oldestMs }: DirtyRange, nowMs: number): number {
   return oldestMs === undefined ? 0 : Math.max(0, nowMs - oldestMs - config.maxCompactionLagMs);
 }
 
-const isMoreUrgent = (one: Dirt, other: Dirt): boolean =>
+const isMoreUrgent = (one: DirtyRange, other: DirtyRange): boolean =>
   one.isOverdue === other.isOverdue ? one.dirtyShare > other.dirtyShare : one.isOverdue;

@@ -12,7 +12,7 @@
  * deadline ago. Those times are kept only in memory, so after a restart each task counts as overdue
  * until it has succeeded once.
  */
-import { rateLimit } from '@relevo/archive/rate-limit';
+import { createRateLimiter } from '@relevo/archive/rate-limit';
 import { ApiError } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
 import { StoreError } from '@relevo/base/object-store';
@@ -29,11 +29,11 @@ import { BatchError } from '@relevo/record/batch-error';
 import type { PartitionTable } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
 import type { BackgroundWork } from '../quiescence.ts';
-import { TurnPace } from '../turn-pace.ts';
+import { TimeSlicer } from '../turn-pace.ts';
 import { CLEANER_SLICE_MS } from './cleaner.ts';
-import type { Cleaner } from './cleaner.ts';
+import type { LogCleaner } from './cleaner.ts';
 import { RecordExpiry } from './record-expiry.ts';
-import type { Obstacle, RecordExpiryDeps } from './record-expiry.ts';
+import type { ErasureBlocker, RecordExpiryDeps } from './record-expiry.ts';
 import type { StrayDirectories } from './stray-directories.ts';
 
 const TASKS_PER_DEADLINE = 20;
@@ -43,24 +43,24 @@ const ROUND_INTERVAL_MAX_MS = 10_000;
 const DISK_SHARE = 1 / 4;
 const LOGS_AT_ONCE = 8;
 const HOLDS_MAX = 10;
-const BEHIND: Obstacle = {
+const BEHIND: ErasureBlocker = {
   why: 'the broker has not caught up: if this lasts, check its disk and log.cleaner.io.max.bytes.per.second',
 };
 
-export interface EraserOptions {
+export interface DeletedRecordEraserOptions {
   /** `erasure.deadline.ms`; -1 if it is off. */
   readonly deadlineMs: number;
   /** The rate limit for reading logs in order to erase deleted and expired records. */
   readonly bytesPerSecond: number;
 }
 
-export interface EraserDeps extends Omit<RecordExpiryDeps, 'pace'> {
+export interface DeletedRecordEraserDeps extends Omit<RecordExpiryDeps, 'pace'> {
   readonly timers: Timers;
   readonly disk: Disk;
   readonly image: () => ClusterImage;
   readonly directory: LogDirectory;
   readonly table: PartitionTable;
-  readonly cleaner: Cleaner;
+  readonly cleaner: LogCleaner;
   readonly strays: StrayDirectories;
   /** Whether the broker has opened its logs after a start. */
   readonly isReady: () => boolean;
@@ -71,7 +71,7 @@ interface Task {
   cleanMs: number;
   /** The unfinished run, if any. `target` is where it stops, such as the log end offset at the time it began. */
   run?: { readonly beganMs: number; readonly target: number } | undefined;
-  obstacle?: Obstacle | undefined;
+  obstacle?: ErasureBlocker | undefined;
 }
 
 interface Replica {
@@ -83,11 +83,11 @@ interface Replica {
   expiry: RecordExpiry;
 }
 
-type Outcome = Obstacle | undefined;
+type Outcome = ErasureBlocker | undefined;
 
-export class Eraser implements BackgroundWork {
-  readonly #deps: EraserDeps & RecordExpiryDeps;
-  readonly #options: EraserOptions;
+export class DeletedRecordEraser implements BackgroundWork {
+  readonly #deps: DeletedRecordEraserDeps & RecordExpiryDeps;
+  readonly #options: DeletedRecordEraserOptions;
   readonly #replicas = new WeakMap<PartitionLog, Replica>();
   readonly #journal: Task = { cleanMs: -Infinity };
   readonly #leftovers: Task = { cleanMs: -Infinity };
@@ -99,9 +99,9 @@ export class Eraser implements BackgroundWork {
   #isBusy = false;
   #closed = false;
 
-  constructor(deps: EraserDeps, options: EraserOptions) {
-    const turns = new TurnPace(deps, CLEANER_SLICE_MS);
-    const untilAllowed = rateLimit(deps, () => options.bytesPerSecond);
+  constructor(deps: DeletedRecordEraserDeps, options: DeletedRecordEraserOptions) {
+    const turns = new TimeSlicer(deps, CLEANER_SLICE_MS);
+    const untilAllowed = createRateLimiter(deps, () => options.bytesPerSecond);
     const pace = async (bytes: number): Promise<void> => {
       if (bytes > 0) await untilAllowed(bytes);
       await turns.yieldIfDue();
@@ -184,19 +184,21 @@ export class Eraser implements BackgroundWork {
       .filter(isInUse)
       .map((each) => this.#replicaOf(each));
     this.#roundMs = clock.monotonicMs();
-    await this.#try(
+    await this.#runIfDue(
       this.#journal,
       (below) => this.#checkJournal(below),
       () => directory.retireJournal(),
     );
-    await this.#try(this.#leftovers, () => this.#removeLeftovers());
+    await this.#runIfDue(this.#leftovers, () => this.#removeLeftovers());
     await this.#each(replicas, 'expiry', ({ expiry }) => expiry.expire(this.#graceMs));
     await this.#each(replicas, 'rewrite', (each, below) => this.#rewrite(each, below));
     await this.#each(replicas, 'compaction', (each, upTo) => this.#compact(each, upTo));
     this.#begin(this.#checkpoint);
-    await this.#try(this.#checkpoint, () => this.#writeCheckpoint(replicas));
+    await this.#runIfDue(this.#checkpoint, () => this.#writeCheckpoint(replicas));
     const untilMs = clock.monotonicMs() + this.#intervalMs;
-    await this.#each(replicas, 'late', ({ expiry }) => expiry.findLate(this.#graceMs, untilMs));
+    await this.#each(replicas, 'late', ({ expiry }) =>
+      expiry.findOverdueRecords(this.#graceMs, untilMs),
+    );
     this.#isBusy = false;
   }
 
@@ -236,7 +238,7 @@ export class Eraser implements BackgroundWork {
       const limit = name === 'rewrite' ? log.localLogStartOffset : log.logEndOffset;
       // Cap the offset up to which this task erases, in case the log was truncated after it began.
       const upTo = (target: number): Offset => Math.min(target, limit) as Offset;
-      await this.#try(
+      await this.#runIfDue(
         tasks[name],
         (target) => attempt(replica, upTo(target)),
         () => limit,
@@ -257,7 +259,7 @@ export class Eraser implements BackgroundWork {
   }
 
   /** Runs an erasure task once, if it is due. If it cannot finish, the reason is stored in `task.obstacle`. */
-  async #try(
+  async #runIfDue(
     task: Task,
     attempt: (target: number) => Outcome | Promise<Outcome>,
     targetNow?: () => number,

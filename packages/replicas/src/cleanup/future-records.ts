@@ -18,7 +18,7 @@ import type { RecordDeletions } from './record-deletions.ts';
 
 const DELETION_TIMEOUT_MS = 1000;
 
-export interface FutureRecordsDeps {
+export interface FutureTimestampRetentionDeps {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly archive: Pick<BrokerArchive, 'oldestEndsMs'>;
@@ -31,11 +31,11 @@ interface Notice {
   readonly endOffset: Offset;
 }
 
-export class FutureRecords {
-  readonly #deps: FutureRecordsDeps;
+export class FutureTimestampRetention {
+  readonly #deps: FutureTimestampRetentionDeps;
   readonly #notices = new WeakMap<LeaderRole, Notice>();
 
-  constructor(deps: FutureRecordsDeps) {
+  constructor(deps: FutureTimestampRetentionDeps) {
     this.#deps = deps;
   }
 

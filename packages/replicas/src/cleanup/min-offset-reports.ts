@@ -7,7 +7,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { brokerEpoch, brokerId } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
-import { checkSpeaksFor } from '@relevo/base/node-caller';
+import { checkCallerIsNode } from '@relevo/base/node-caller';
 import { route } from '@relevo/base/ports';
 import type { Clock, Route } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
@@ -54,7 +54,7 @@ export class MinOffsetReports {
     return [
       route(methods.reportFloors, async (request, caller) => {
         await Promise.resolve();
-        checkSpeaksFor(caller, request.brokerId);
+        checkCallerIsNode(caller, request.brokerId);
         return this.report(request);
       }),
     ];
@@ -140,7 +140,7 @@ export class MinOffsetReports {
         const partition = table.find(topicId, stated.partition);
         const role = partition?.isAwake === true ? partition.leader : undefined;
         if (role === undefined) continue;
-        this.#minOffsetsOf(role, name).heard(
+        this.#minOffsetsOf(role, name).onReport(
           from,
           { ...report, minOffset: minOffsetOf(stated) },
           nowMs,

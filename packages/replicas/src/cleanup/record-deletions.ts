@@ -16,13 +16,13 @@ import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { checkAllowed } from '@relevo/controller/topics/topic-state';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { BrokerArchive } from '../archive/broker-archive.ts';
-import { leaseRefusal } from '../lease.ts';
-import type { Lease } from '../lease.ts';
+import { invalidLeaseError } from '../lease.ts';
+import type { BrokerLease } from '../lease.ts';
 import type { DeletionOutcome, PartitionAddress, ReadRefusal, Refusal } from '../partition-io.ts';
 import type { LeaderRole } from '../leader-role.ts';
 import type { Partition } from '../partition.ts';
 import type { PartitionTable } from '../partition-table.ts';
-import { refusalOf } from '../refusals.ts';
+import { leadershipError } from '../refusals.ts';
 
 /** The most record deletions that may wait for followers at a time. More are refused. */
 const WAITING_MAX = 100_000;
@@ -32,7 +32,7 @@ export interface RecordDeletionsDeps {
   readonly localId: BrokerId;
   readonly table: PartitionTable;
   readonly image: () => ClusterImage;
-  readonly lease: Lease;
+  readonly lease: BrokerLease;
   readonly archive: Pick<BrokerArchive, 'beforeDeleting'>;
   readonly directory: Pick<LogDirectory, 'saveStart'>;
   readonly topicDefaults: TopicSettings;
@@ -68,13 +68,13 @@ export class RecordDeletions {
     origin: 'client' | 'mirror' | 'expiry' = 'client',
   ): void {
     try {
-      const { partition, role } = this.#led(at);
+      const { partition, role } = this.#requireLeader(at);
       if (origin === 'client') this.#checkPolicy(partition);
       const offset = this.#offsetOf(partition, wanted);
       const deadlineMs = this.#deps.clock.monotonicMs() + timeoutMs;
       const deletion = { partition, role, offset, deadlineMs, done, isSaved: false };
       this.#add(deletion);
-      void this.#carryOut(deletion);
+      void this.#execute(deletion);
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
       done(refused(error));
@@ -109,7 +109,7 @@ export class RecordDeletions {
     for (const deletion of this.#all()) this.#refuse(deletion, { code: 'SHUTTING_DOWN', message });
   }
 
-  async #carryOut(deletion: Deletion): Promise<void> {
+  async #execute(deletion: Deletion): Promise<void> {
     const { archive, directory } = this.#deps;
     const { partition, role, offset } = deletion;
     try {
@@ -158,10 +158,15 @@ export class RecordDeletions {
     return true;
   }
 
-  #led(at: PartitionAddress): { readonly partition: Partition; readonly role: LeaderRole } {
+  #requireLeader(at: PartitionAddress): {
+    readonly partition: Partition;
+    readonly role: LeaderRole;
+  } {
     const { table, image, lease } = this.#deps;
     const partition = table.find(at.topicId, at.partition);
-    const refusal = lease.isValid() ? refusalOf(image(), at, -1, partition) : leaseRefusal(lease);
+    const refusal = lease.isValid()
+      ? leadershipError(image(), at, -1, partition)
+      : invalidLeaseError(lease);
     const role = partition?.leader;
     if (refusal !== undefined || partition === undefined || role === undefined) {
       throw new ApiError(refusal?.code ?? 'UNKNOWN_SERVER_ERROR', refusal?.message ?? '');

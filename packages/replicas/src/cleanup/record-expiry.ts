@@ -9,7 +9,7 @@ import { readBatchHeader, sizeInBytesAt } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import { openRecords } from '@relevo/record/records';
+import { openRecordCursor } from '@relevo/record/records';
 import type { BrokerArchive } from '../archive/broker-archive.ts';
 import type { DeletionOutcome } from '../partition-io.ts';
 import type { Partition } from '../partition.ts';
@@ -22,7 +22,7 @@ const DELETION_TIMEOUT_MS = 1000;
 const LATE_RUNS_MAX = 1000;
 
 /** What keeps records from being erased, and what the operator can do about it. */
-export interface Obstacle {
+export interface ErasureBlocker {
   readonly why: string;
   /** Whether to warn the operator at once, because the deadline for erasing the records may have passed. */
   readonly isUrgent?: boolean;
@@ -49,7 +49,7 @@ export class RecordExpiry {
    * deleted from its start, so these records outlive `retention.ms`. Both fields ascend along the
    * array.
    */
-  #late: { endOffset: number; readonly oldestMs: number }[] = [];
+  #outOfOrderRanges: { endOffset: number; readonly oldestMs: number }[] = [];
 
   constructor(partition: Partition, deps: RecordExpiryDeps) {
     this.#partition = partition;
@@ -57,7 +57,7 @@ export class RecordExpiry {
   }
 
   /** Deletes the expired batches at the start of the log. Returns the reason if some must stay. */
-  async expire(graceMs: number): Promise<Obstacle | undefined> {
+  async expire(graceMs: number): Promise<ErasureBlocker | undefined> {
     const partition = this.#partition;
     const { clock, retention } = this.#deps;
     const { leader, log, logStartOffset: start } = partition;
@@ -67,7 +67,7 @@ export class RecordExpiry {
     const dueBeforeMs = retention.expiryMs(partition) - retentionMs;
     const hold = retention.holdOn(partition);
     let end = start;
-    let obstacle: Obstacle | undefined;
+    let obstacle: ErasureBlocker | undefined;
     for await (const { header } of this.#batches(start)) {
       const { baseOffset, nextOffset, maxTimestamp } = header;
       const isExpired = maxTimestamp >= 0 && maxTimestamp < expiredBeforeMs;
@@ -101,12 +101,12 @@ export class RecordExpiry {
    * records precede them. That takes a scan of the whole log. Each call continues the scan until
    * the monotonic time `untilMs`.
    */
-  async findLate(graceMs: number, untilMs: number): Promise<Obstacle | undefined> {
+  async findOverdueRecords(graceMs: number, untilMs: number): Promise<ErasureBlocker | undefined> {
     const { clock, codecs } = this.#deps;
     const { leader, log, logStartOffset } = this.#partition;
     if (leader === undefined || log.config.retentionMs < 0) return undefined;
     for await (const { header, bytes, at } of this.#batches(this.#scannedTo)) {
-      const records = await openRecords(bytes, at, codecs, DECOMPRESSED_BYTES_MAX);
+      const records = await openRecordCursor(bytes, at, codecs, DECOMPRESSED_BYTES_MAX);
       let oldestMs = Infinity;
       while (records.next())
         if (records.timestamp >= 0) oldestMs = Math.min(oldestMs, records.timestamp);
@@ -115,9 +115,11 @@ export class RecordExpiry {
         return { why: 'its timestamps are still being read', isUrgent: !this.#hasCaughtUp };
     }
     this.#hasCaughtUp = true;
-    this.#late = this.#late.filter(({ endOffset }) => endOffset > logStartOffset);
+    this.#outOfOrderRanges = this.#outOfOrderRanges.filter(
+      ({ endOffset }) => endOffset > logStartOffset,
+    );
     const overdueBeforeMs = clock.wallMs() - log.config.retentionMs - graceMs;
-    const last = this.#late.findLast(({ oldestMs }) => oldestMs < overdueBeforeMs);
+    const last = this.#outOfOrderRanges.findLast(({ oldestMs }) => oldestMs < overdueBeforeMs);
     if (last === undefined) return undefined;
     const why = `expired records lie behind younger ones, or have no timestamp: delete the records before offset ${last.endOffset}, and consider message.timestamp.type=LogAppendTime`;
     return { why, isUrgent: true };
@@ -129,7 +131,7 @@ export class RecordExpiry {
     if (maxTimestamp >= 0 && minTimestamp >= this.#newestMs - slackMs) return;
     // A batch without timestamps is deleted only with its whole segment. Count its age from now.
     const oldestMs = maxTimestamp < 0 ? this.#deps.clock.wallMs() : minTimestamp;
-    const late = this.#late;
+    const late = this.#outOfOrderRanges;
     while ((late.at(-1)?.oldestMs ?? -1) >= oldestMs) late.pop();
     const last = late.at(-1);
     if (last && (oldestMs - last.oldestMs < slackMs || late.length === LATE_RUNS_MAX))

@@ -32,13 +32,13 @@ import type { RetentionHold } from '@relevo/log/partition/retention';
 import type { MinCommittedOffset } from '@relevo/replication/min-committed-offsets';
 import type { BrokerArchive } from '../archive/broker-archive.ts';
 import type { BackgroundWork } from '../quiescence.ts';
-import { FutureRecords } from './future-records.ts';
+import { FutureTimestampRetention } from './future-records.ts';
 import type { RecordDeletions } from './record-deletions.ts';
 import type { MinOffsetReports } from './min-offset-reports.ts';
-import type { Lease } from '../lease.ts';
+import type { BrokerLease } from '../lease.ts';
 import type { LeaderRole } from '../leader-role.ts';
-import { NOTHING_KEPT } from '../log-sizes.ts';
-import type { Kept } from '../log-sizes.ts';
+import { NOTHING_RETAINED } from '../log-sizes.ts';
+import type { RetainedForGroups } from '../log-sizes.ts';
 import type { Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
 import type { PartitionTable } from '../partition-table.ts';
@@ -55,7 +55,7 @@ export interface RetentionDeps {
   readonly metrics: PartitionMetrics;
   readonly table: PartitionTable;
   readonly image: () => ClusterImage;
-  readonly lease: Lease;
+  readonly lease: BrokerLease;
   readonly space: FreeSpace;
   readonly archive: BrokerArchive;
   readonly deletions: RecordDeletions;
@@ -69,15 +69,15 @@ export class Retention implements BackgroundWork {
    * Leaders whose retention has deleted records that a group had not read. They are tracked so that
    * this is logged only once.
    */
-  readonly #gaveUp = new WeakSet<LeaderRole>();
-  readonly #kept = new WeakMap<LeaderRole, Kept>();
-  readonly #futureRecords: FutureRecords;
+  readonly #deletedUnconsumed = new WeakSet<LeaderRole>();
+  readonly #kept = new WeakMap<LeaderRole, RetainedForGroups>();
+  readonly #futureRecords: FutureTimestampRetention;
   #keptBytes = 0;
   #closed = false;
 
   constructor(deps: RetentionDeps) {
     this.#deps = deps;
-    this.#futureRecords = new FutureRecords(deps);
+    this.#futureRecords = new FutureTimestampRetention(deps);
   }
 
   /** Applies retention to all non-idle logs. If the disk is nearly full, also to idle tiered or paused logs. */
@@ -113,7 +113,7 @@ export class Retention implements BackgroundWork {
     // Skip soft-deleted ("hidden") topics. Coordinators do not report committed offsets for them,
     // so retention could delete records that a group needs once the topic is restored.
     if (!partition.isOpen || partition.failure !== undefined || partition.isHidden) return 0;
-    if (partition.dueRewinds.length > 0) return 0;
+    if (partition.pendingRewinds.length > 0) return 0;
     try {
       const keptBytes = this.#apply(partition);
       if (partition.isTiered) this.#applyLocal(partition);
@@ -132,7 +132,7 @@ export class Retention implements BackgroundWork {
   /** The time up to which the ages of a replica's records count. A full disk overrides a pause. */
   expiryMs(partition: Partition): number {
     const { clock, expiry } = this.#deps;
-    return this.#needsRoom(partition) ? clock.wallMs() : expiry.nowMs();
+    return this.#isDiskNearlyFull(partition) ? clock.wallMs() : expiry.nowMs();
   }
 
   /** Runs retention at once if the disk is almost full. Call it every few seconds. */
@@ -153,8 +153,8 @@ export class Retention implements BackgroundWork {
    * Returns what the last retention run would have deleted from the partition, but has kept because
    * a group has not consumed it yet.
    */
-  kept({ leader }: Partition): Kept {
-    return (leader && this.#kept.get(leader)) ?? NOTHING_KEPT;
+  kept({ leader }: Partition): RetainedForGroups {
+    return (leader && this.#kept.get(leader)) ?? NOTHING_RETAINED;
   }
 
   /** Returns the offset from which a leader must keep even expired records now, and the reason. */
@@ -171,7 +171,7 @@ export class Retention implements BackgroundWork {
         from: hold.from,
         why: 'a queue with delayed jobs keeps expired records: let it finish them, or delete it',
       };
-    const lowest = this.#lowest(role);
+    const lowest = this.#minCommittedOffset(role);
     const group =
       lowest.kind === 'known' ? `group "${lowest.group}"` : 'groups that have not reported';
     const why = `group.protects.retention keeps expired records for ${group}: start, reset or delete the group`;
@@ -213,13 +213,13 @@ export class Retention implements BackgroundWork {
     if (partition.localLogStartOffset > before) deleted(hold);
     if (!isPaused) keptBytes += archive.expire(partition, { holdNow, deleted });
     this.#noteKept(role, keptBytes);
-    this.#futureRecords.review(partition, role, () => this.#keptFrom(partition));
+    this.#futureRecords.review(partition, role, () => this.#retainFromOffset(partition));
     return keptBytes;
   }
 
   /** The offset from which a leader must keep expired records, for a reader or for a pause of any kind. */
-  #keptFrom(partition: Partition): number {
-    if (this.#deps.expiry.pause() !== undefined && !this.#needsRoom(partition)) return 0;
+  #retainFromOffset(partition: Partition): number {
+    if (this.#deps.expiry.pause() !== undefined && !this.#isDiskNearlyFull(partition)) return 0;
     return this.holdOn(partition)?.from ?? Infinity;
   }
 
@@ -231,12 +231,14 @@ export class Retention implements BackgroundWork {
   #isPaused(partition: Partition): boolean {
     const { archive, expiry, space } = this.#deps;
     if (archive.points.limitOf(partition) < Infinity) {
-      if (space.isLow) void archive.points.makeWay(partition);
+      if (space.isLow) void archive.points.readBeforeDeletion(partition);
       return true;
     }
     if (partition.isMirrored) return true;
     const { pausedUntilMs, seed } = partition.pointer;
-    return seed !== undefined || (expiry.nowMs() < pausedUntilMs && !this.#needsRoom(partition));
+    return (
+      seed !== undefined || (expiry.nowMs() < pausedUntilMs && !this.#isDiskNearlyFull(partition))
+    );
   }
 
   /**
@@ -244,7 +246,7 @@ export class Retention implements BackgroundWork {
    * yet. False for a tiered log with records in the object store, because it can free disk space
    * without losing records.
    */
-  #needsRoom({ isTiered, pointer }: Partition): boolean {
+  #isDiskNearlyFull({ isTiered, pointer }: Partition): boolean {
     return this.#deps.space.isLow && !(isTiered && hasRemotePart(pointer));
   }
 
@@ -259,7 +261,10 @@ export class Retention implements BackgroundWork {
     if (settings === undefined) return;
     const isUploaded =
       role !== undefined && hasRemotePart(pointer) && pointer.endOffset <= partition.rewindFloor;
-    const hold = { ...keepFrom(before), ...(isUploaded && archive.holdUnchecked(partition)) };
+    const hold = {
+      ...keepFrom(before),
+      ...(isUploaded && archive.retainUnverifiedSegments(partition)),
+    };
     const limits = { ...localRetention(settings), ...(space.isLow && { retentionBytes: 0 }) };
     log.applyRetention(clock.wallMs(), highWatermark, hold, limits);
     if (partition.localLogStartOffset > before) role?.boundsMoved();
@@ -267,10 +272,11 @@ export class Retention implements BackgroundWork {
 
   #deleted(partition: Partition, role: LeaderRole, hold: RetentionHold | undefined): void {
     role.boundsMoved();
-    if (hold === undefined || hold.from >= partition.logStartOffset) this.#gaveUp.delete(role);
+    if (hold === undefined || hold.from >= partition.logStartOffset)
+      this.#deletedUnconsumed.delete(role);
     // Warn that retention has deleted records that a group had not read. Skip that if they were
     // kept only for a share group's delayed jobs (`yieldsToSize`).
-    else if (hold.yieldsToSize !== true) this.#tellGivenUp(partition, role, hold.from);
+    else if (hold.yieldsToSize !== true) this.#warnOfDeletedUnconsumed(partition, role, hold.from);
   }
 
   #noteKept(role: LeaderRole, bytes: number): void {
@@ -278,7 +284,7 @@ export class Retention implements BackgroundWork {
       this.#kept.delete(role);
       return;
     }
-    const lowest = this.#lowest(role);
+    const lowest = this.#minCommittedOffset(role);
     this.#kept.set(role, { bytes, group: lowest.kind === 'known' ? lowest.group : '' });
   }
 
@@ -288,7 +294,7 @@ export class Retention implements BackgroundWork {
    */
   #holdOf(partition: Partition, kept: RetentionHold['kept']): RetentionHold | undefined {
     const settings = this.#settingsOf(partition);
-    if (settings === undefined || this.#needsRoom(partition)) return undefined;
+    if (settings === undefined || this.#isDiskNearlyFull(partition)) return undefined;
     const { leader: role, logStartOffset: start } = partition;
     if (!settings.groupProtectsRetention) {
       const hold = this.#holdForDelays(partition, kept);
@@ -298,7 +304,7 @@ export class Retention implements BackgroundWork {
     if (role === undefined) {
       return { from: start, bytesMax: Infinity, ageMaxMs: Infinity, kept };
     }
-    const lowest = this.#lowest(role);
+    const lowest = this.#minCommittedOffset(role);
     if (lowest.kind === 'none') return undefined;
     return {
       from: lowest.kind === 'known' ? lowest.offset : start,
@@ -328,15 +334,15 @@ export class Retention implements BackgroundWork {
    * The minimum committed offset of the partition's groups. It is unknown without a valid lease: an
    * old leader that does not know of its successor yet may have missed new groups.
    */
-  #lowest(role: LeaderRole): MinCommittedOffset {
+  #minCommittedOffset(role: LeaderRole): MinCommittedOffset {
     const { minOffsets, lease } = this.#deps;
     return lease.isValid() ? minOffsets.lowest(role) : { kind: 'unknown' };
   }
 
-  #tellGivenUp(partition: Partition, role: LeaderRole, from: Offset): void {
-    if (this.#gaveUp.has(role)) return;
-    this.#gaveUp.add(role);
-    const lowest = this.#lowest(role);
+  #warnOfDeletedUnconsumed(partition: Partition, role: LeaderRole, from: Offset): void {
+    if (this.#deletedUnconsumed.has(role)) return;
+    this.#deletedUnconsumed.add(role);
+    const lowest = this.#minCommittedOffset(role);
     this.#deps.logger.warn('retention has deleted records that a group has not read', {
       partition: partition.name,
       group: lowest.kind === 'known' ? lowest.group : 'unknown: its coordinator has not reported',

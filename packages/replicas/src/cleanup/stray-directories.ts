@@ -11,7 +11,7 @@ import type { Clock, Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { DeletedTopics } from '@relevo/controller/metadata/deleted-topics';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
-import type { Leftover } from '@relevo/log/files/partition-directory';
+import type { LeftoverDirectory } from '@relevo/log/files/partition-directory';
 import { lacksDescriptors } from '@relevo/log/files/log-error';
 
 /** Shortest interval between two scans of the data directory. */
@@ -104,11 +104,11 @@ export class StrayDirectories {
     const nowMs = clock.monotonicMs();
     this.#scanning = true;
     try {
-      const isRemovable = (each: Leftover): boolean =>
+      const isRemovable = (each: LeftoverDirectory): boolean =>
         each.isIncomplete || this.isOfDeletedTopic(each.topicId);
       const { storedTopics } = this.#deps.image();
       const strays = directory.leftovers((id) => storedTopics.has(id)).filter(isRemovable);
-      this.#note(strays, nowMs);
+      this.#scheduleRemovals(strays, nowMs);
       for (const stray of strays) {
         if (this.#closed) return;
         if ((this.#due.get(stray.directory) ?? Infinity) > nowMs) continue;
@@ -134,7 +134,7 @@ export class StrayDirectories {
    * Sets the removal time of each new leftover directory. The delay starts when a directory is
    * first seen.
    */
-  #note(strays: readonly Leftover[], nowMs: number): void {
+  #scheduleRemovals(strays: readonly LeftoverDirectory[], nowMs: number): void {
     const { logger, delayMs, directory } = this.#deps;
     const names = new Set(strays.map((stray) => stray.directory));
     for (const name of this.#due.keys()) if (!names.has(name)) this.#due.delete(name);
@@ -149,7 +149,7 @@ export class StrayDirectories {
     });
   }
 
-  async #remove(stray: Leftover): Promise<void> {
+  async #remove(stray: LeftoverDirectory): Promise<void> {
     const { directory, logger } = this.#deps;
     const facts = { directory: `${directory.root}/${stray.directory}`, topicId: stray.topicId };
     const what = stray.isIncomplete ? 'that was never completed' : 'of a deleted topic';

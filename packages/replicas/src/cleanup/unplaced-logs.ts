@@ -18,7 +18,7 @@ import { messageOf } from '@relevo/base/errors';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { isEnoughInSync } from '@relevo/base/in-sync';
 import type { Logger, Timers } from '@relevo/base/ports';
-import { mayLackChanges } from '@relevo/controller/activation';
+import { mayHaveLostMetadata } from '@relevo/controller/activation';
 import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage, PartitionImage, StoredTopic } from '@relevo/controller/image';
 import { isNewReplica, minInSyncOf } from '@relevo/controller/moves/moves';
@@ -35,7 +35,7 @@ const RETRY_MS = 10_000;
 /** The most directories that one log line names. */
 const NAMES_MAX = 5;
 
-export interface UnplacedLogsDeps {
+export interface UnassignedLogsDeps {
   readonly timers: Timers;
   readonly logger: Logger;
   readonly directory: LogDirectory;
@@ -50,15 +50,15 @@ export interface UnplacedLogsDeps {
   readonly review: (topicId: Uuid, partition: number) => void;
 }
 
-export class UnplacedLogs {
-  readonly #deps: UnplacedLogsDeps;
+export class UnassignedLogs {
+  readonly #deps: UnassignedLogsDeps;
   /** The names of closed logs that wait for their deletion, by topic id and partition. */
   readonly #waiting = new Map<string, string>();
   /** Logs that are being deleted or closed, by name. */
   readonly #busy = new Map<string, Promise<void>>();
   #stray: readonly string[] = [];
 
-  constructor(deps: UnplacedLogsDeps) {
+  constructor(deps: UnassignedLogsDeps) {
     this.#deps = deps;
   }
 
@@ -92,7 +92,7 @@ export class UnplacedLogs {
       const { name, topicId, partition } = found;
       const known = this.#placementOf(found);
       if (strays.isOfDeletedTopic(topicId) || known?.replicas.includes(localId) === true) continue;
-      if (!canMove || topicId === undefined || known === undefined || mayLackChanges(known))
+      if (!canMove || topicId === undefined || known === undefined || mayHaveLostMetadata(known))
         stray.push(name);
       else this.#waiting.set(keyOf(topicId, partition), name);
     }
@@ -146,17 +146,20 @@ export class UnplacedLogs {
    * `--force-new-cluster` the log may be kept instead, because the metadata may have lost its
    * assignment.
    */
-  end(partition: Partition): void {
+  closeAndDelete(partition: Partition): void {
     const { image, directory } = this.#deps;
     const { name, topicId, number, leader, follower } = partition;
     const known = storedPartition(image(), topicId, number);
-    partition.forget();
-    if (known === undefined || !mayLackChanges(known, (leader ?? follower)?.replica.leaderEpoch)) {
+    partition.detachLog();
+    if (
+      known === undefined ||
+      !mayHaveLostMetadata(known, (leader ?? follower)?.replica.leaderEpoch)
+    ) {
       this.#delete(name, topicId, number);
       return;
     }
     this.#keep([name]);
-    this.#occupy(name, directory.drop(name));
+    this.#occupy(name, directory.closeOffline(name));
   }
 
   #delete(name: string, topicId: Uuid, partition: number): void {
@@ -180,7 +183,7 @@ export class UnplacedLogs {
    * If a log of this name is being deleted or closed, returns a promise that resolves when the name
    * is free. Otherwise returns undefined.
    */
-  busy(name: string): Promise<void> | undefined {
+  pendingOperation(name: string): Promise<void> | undefined {
     return this.#busy.get(name);
   }
 

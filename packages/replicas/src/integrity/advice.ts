@@ -1,15 +1,20 @@
 /** The log lines that tell an operator what has happened to a replica, and what to do. */
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
-import type { Failure, Need, Situation, WaitNews } from '@relevo/replication/replica-state';
+import type {
+  Failure,
+  DamagedReplicaNeed,
+  PartitionSituation,
+  LeaderWaitEvent,
+} from '@relevo/replication/replica-state';
 
 /** The most partitions that one log line names. */
 const NAMES_MAX = 10;
 
 /** What to do about a replica on this broker whose log cannot be used. */
-export function adviceFor(
+export function offlineReplicaAdvice(
   name: string,
-  known: Situation['placement'] | undefined,
+  known: PartitionSituation['placement'] | undefined,
   localId: BrokerId,
   cause: Failure['cause'],
 ): string {
@@ -38,7 +43,12 @@ export function adviceFor(
   );
 }
 
-export function logKeptInUse(logger: Logger, partition: string, reason: string, need: Need): void {
+export function logDamagedReplicaInUse(
+  logger: Logger,
+  partition: string,
+  reason: string,
+  need: DamagedReplicaNeed,
+): void {
   logger.error('a damaged replica stays in use: no other replica can replace it', {
     partition,
     reason,
@@ -52,7 +62,7 @@ export function logKeptInUse(logger: Logger, partition: string, reason: string, 
   });
 }
 
-export function logCannotCopy(
+export function logReplicationBlocked(
   logger: Logger,
   partition: string,
   follower: BrokerId,
@@ -68,7 +78,7 @@ export function logCannotCopy(
   });
 }
 
-const WAIT_WARNINGS: Readonly<Record<WaitNews, { event: string; do: string }>> = {
+const WAIT_WARNINGS: Readonly<Record<LeaderWaitEvent, { event: string; do: string }>> = {
   extended: {
     event:
       'refusing writes: a follower has more records than this leader, and an eligible leader is away',
@@ -83,7 +93,11 @@ const WAIT_WARNINGS: Readonly<Record<WaitNews, { event: string; do: string }>> =
 };
 
 /** Warns that the new leaders of these partitions had to wait for offline replicas that may have more records. */
-export function warnOfWait(logger: Logger, news: WaitNews, names: readonly string[]): void {
+export function warnOfWaitForOfflineReplicas(
+  logger: Logger,
+  news: LeaderWaitEvent,
+  names: readonly string[],
+): void {
   if (names.length === 0) return;
   const { event, do: advice } = WAIT_WARNINGS[news];
   logger.warn(event, { count: names.length, names: names.slice(0, NAMES_MAX), do: advice });

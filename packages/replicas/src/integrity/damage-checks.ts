@@ -33,7 +33,7 @@ export interface DamageChecksDeps {
   readonly metrics: PartitionMetrics;
 }
 
-export type Reporter = { readonly follower: BrokerId } | 'client';
+export type DamageReporter = { readonly follower: BrokerId } | 'client';
 
 /**
  * When a check of the log last found no damage, in monotonic time. Checks that clients and
@@ -58,7 +58,7 @@ export class DamageChecks {
    * Handles a report that data from this leader arrived damaged, by checking the log. `offset` is
    * where the damaged data began.
    */
-  reported(partition: Partition, offset: number, by: Reporter): void {
+  reported(partition: Partition, offset: number, by: DamageReporter): void {
     const isClient = by === 'client';
     const kind = isClient ? 'client' : 'follower';
     this.#deps.metrics.damageReports.add(1);
@@ -92,7 +92,7 @@ export class DamageChecks {
     );
   }
 
-  #foundIntact(partition: Partition, offset: number, by: Reporter): void {
+  #foundIntact(partition: Partition, offset: number, by: DamageReporter): void {
     const found = this.#lastIntact.get(partition) ?? { follower: -Infinity, client: -Infinity };
     found[by === 'client' ? 'client' : 'follower'] = this.#deps.clock.monotonicMs();
     this.#lastIntact.set(partition, found);

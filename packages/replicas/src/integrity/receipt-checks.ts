@@ -6,7 +6,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { Clock, Timers } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
-import type { ReceiptClaim } from '@relevo/record/receipt-token';
+import type { ReceiptTokenContent } from '@relevo/record/receipt-token';
 import { ReceiptReader } from './receipt-reader.ts';
 import type { ReceiptCheck, ReceiptReaderDeps } from './receipt-reader.ts';
 
@@ -35,7 +35,7 @@ export class ReceiptChecks {
    * Compares receipts with the logs, in order, until the request's time is up. Returns at least the
    * first one's finding. Rejects with THROTTLED if too many requests are waiting.
    */
-  async check(claims: readonly ReceiptClaim[]): Promise<readonly ReceiptCheck[]> {
+  async check(claims: readonly ReceiptTokenContent[]): Promise<readonly ReceiptCheck[]> {
     if (this.#requests >= REQUESTS_MAX) {
       const message = `this broker already has ${REQUESTS_MAX} requests to verify receipts: try again shortly`;
       throw new ApiError('THROTTLED', message);
@@ -46,7 +46,7 @@ export class ReceiptChecks {
     return findings;
   }
 
-  async #run(claims: readonly ReceiptClaim[]): Promise<ReceiptCheck[]> {
+  async #run(claims: readonly ReceiptTokenContent[]): Promise<ReceiptCheck[]> {
     const { clock, timers } = this.#deps;
     const reader = new ReceiptReader({ ...this.#deps, pause: () => sleep(timers, 0) });
     const endMs = clock.monotonicMs() + REQUEST_MS;

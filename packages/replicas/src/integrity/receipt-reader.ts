@@ -2,7 +2,7 @@
  * Verifies produce receipts: checks whether the acknowledged record that a receipt names is in the
  * files of this broker's replica, be it leader or follower.
  */
-import { isLost } from '@relevo/archive/objects';
+import { isMissingOrDamaged } from '@relevo/archive/objects';
 import type { Offset } from '@relevo/base/ids';
 import { StoreError } from '@relevo/base/object-store';
 import type { Crc32c } from '@relevo/base/ports';
@@ -15,8 +15,8 @@ import type { BatchHeader } from '@relevo/record/batch-header';
 import { DECOMPRESSED_BYTES_MAX } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { recordCrcOf } from '@relevo/record/receipt-token';
-import type { ReceiptClaim } from '@relevo/record/receipt-token';
-import { openRecords } from '@relevo/record/records';
+import type { ReceiptTokenContent } from '@relevo/record/receipt-token';
+import { openRecordCursor } from '@relevo/record/records';
 import type { RecordCursor } from '@relevo/record/records';
 import type { RemoteReads } from '../archive/remote-reads.ts';
 import type { PartitionTable } from '../partition-table.ts';
@@ -78,7 +78,7 @@ export class ReceiptReader {
     this.#deps = deps;
   }
 
-  async find(claim: ReceiptClaim): Promise<ReceiptCheck> {
+  async find(claim: ReceiptTokenContent): Promise<ReceiptCheck> {
     const partition = this.#deps.table.find(claim.topicId, claim.partition);
     if (partition?.topic !== claim.topic) {
       return { state: 'UNAVAILABLE', message: 'the broker has no replica of this partition' };
@@ -89,7 +89,10 @@ export class ReceiptReader {
     } catch (error) {
       this.#last = undefined;
       if (error instanceof StoreError)
-        return { state: isLost(error) ? 'DAMAGED' : 'UNAVAILABLE', message: error.message };
+        return {
+          state: isMissingOrDamaged(error) ? 'DAMAGED' : 'UNAVAILABLE',
+          message: error.message,
+        };
       if (!(error instanceof LogError || error instanceof BatchError)) throw error;
       const isDamage = error instanceof BatchError || error.kind === 'corrupt';
       const { message } = error;
@@ -98,7 +101,10 @@ export class ReceiptReader {
     }
   }
 
-  async #batchOf(partition: Partition, claim: ReceiptClaim): Promise<OpenBatch | ReceiptCheck> {
+  async #batchOf(
+    partition: Partition,
+    claim: ReceiptTokenContent,
+  ): Promise<OpenBatch | ReceiptCheck> {
     const { offset } = claim;
     const last = this.#last;
     if (last?.partition === partition && offset >= last.sought && offset < last.header.nextOffset) {
@@ -121,13 +127,13 @@ export class ReceiptReader {
       ...outcomeOf(partition, header, remote?.aborted),
       leadsEpoch: epochLedBy(partition),
     };
-    const cursor = await openRecords(bytes, 0, this.#deps.codecs, DECOMPRESSED_BYTES_MAX);
+    const cursor = await openRecordCursor(bytes, 0, this.#deps.codecs, DECOMPRESSED_BYTES_MAX);
     this.bytes += cursor.bytes.length;
     this.#last = { ...known, partition, header, cursor, hasRecord: cursor.next(), sought: offset };
     return this.#last;
   }
 
-  async #compare(batch: OpenBatch, claim: ReceiptClaim): Promise<ReceiptCheck> {
+  async #compare(batch: OpenBatch, claim: ReceiptTokenContent): Promise<ReceiptCheck> {
     const { header, cursor, committed = false, aborted = false } = batch;
     const lost = isFinal(batch.leadsEpoch, claim);
     // Compare leader epochs first. That works even if compaction has removed the receipt's record,
@@ -159,7 +165,10 @@ export class ReceiptReader {
  * reading the log. Returns undefined if the record must be read, because its offset is in the
  * durable part of a usable log.
  */
-function withoutReading(partition: Partition, claim: ReceiptClaim): ReceiptCheck | undefined {
+function withoutReading(
+  partition: Partition,
+  claim: ReceiptTokenContent,
+): ReceiptCheck | undefined {
   const { failure } = partition.state;
   if (failure !== undefined)
     return {
@@ -188,7 +197,7 @@ const epochLedBy = ({ knowsLatest, leader }: Partition): number | undefined =>
  * a leader of the acknowledgement's epoch or a later epoch may. An older leader may have been
  * replaced without knowing it, and lack what its successor wrote.
  */
-const isFinal = (leadsEpoch: number | undefined, { leaderEpoch }: ReceiptClaim): boolean =>
+const isFinal = (leadsEpoch: number | undefined, { leaderEpoch }: ReceiptTokenContent): boolean =>
   leadsEpoch !== undefined && leadsEpoch >= leaderEpoch;
 
 function outcomeOf(

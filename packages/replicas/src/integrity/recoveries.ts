@@ -8,16 +8,16 @@ import { Fifo } from '@relevo/base/fifo';
 import type { Clock, Logger, Timers } from '@relevo/base/ports';
 import type { LogDirectory, OpenLogOptions } from '@relevo/log/directory/log-directory';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
-import type { Pace } from '@relevo/log/files/steps';
+import type { YieldPolicy } from '@relevo/log/files/steps';
 import type { Partition } from '../partition.ts';
-import { TurnPace } from '../turn-pace.ts';
+import { TimeSlicer } from '../turn-pace.ts';
 
 /** Logs opened at the same time: one computes while the others wait for the disk. */
 const AT_ONCE = 16;
 /** How often progress is logged. */
 const PROGRESS_INTERVAL_MS = 2_000;
 
-export interface RecoveriesDeps {
+export interface LogRecoveryQueueDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
@@ -32,8 +32,8 @@ export interface RecoveryProgress {
   readonly of: number;
 }
 
-export class Recoveries {
-  readonly #deps: RecoveriesDeps;
+export class LogRecoveryQueue {
+  readonly #deps: LogRecoveryQueueDeps;
   readonly #waiting = new Map<Partition, OpenLogOptions>();
   /** The queues of logs to open, by falling priority. A log may be in several of them, or be open already. */
   readonly #needed = new Fifo<Partition>();
@@ -41,15 +41,15 @@ export class Recoveries {
   readonly #quiet = new Fifo<Partition>();
   readonly #isNeeded = new Set<Partition>();
   readonly #running = new Set<Partition>();
-  readonly #pace: Pace;
+  readonly #pace: YieldPolicy;
   #done = 0;
   #startedMs = 0;
   #loggedMs = 0;
   #closed = false;
 
-  constructor(deps: RecoveriesDeps) {
+  constructor(deps: LogRecoveryQueueDeps) {
     this.#deps = deps;
-    this.#pace = new TurnPace(deps);
+    this.#pace = new TimeSlicer(deps);
   }
 
   /** How many logs are open so far, and out of how many; undefined if no log is being opened. */

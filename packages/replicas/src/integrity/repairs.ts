@@ -18,7 +18,7 @@ import type { PartitionLog } from '@relevo/log/partition/partition-log';
 import type { Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
 import { RemoteReplica } from './repair-calls.ts';
-import { logCannotCopy, logKeptInUse } from './advice.ts';
+import { logReplicationBlocked, logDamagedReplicaInUse } from './advice.ts';
 
 /** The first pause between attempts to repair a log. It doubles up to `PAUSE_MAX_MS`. */
 const PAUSE_MIN_MS = 100;
@@ -38,7 +38,7 @@ const REPEATS_WITHIN_MS = 600_000;
 const STUCK_MS = 60_000;
 const REMEMBERED_MAX = 100;
 
-export interface RepairsDeps extends Pick<Ports, 'clock' | 'timers' | 'logger' | 'transport'> {
+export interface LogRepairsDeps extends Pick<Ports, 'clock' | 'timers' | 'logger' | 'transport'> {
   readonly metrics: PartitionMetrics;
   readonly image: () => ClusterImage;
   readonly localId: BrokerId;
@@ -55,10 +55,10 @@ interface Repair {
   isStuck: boolean;
 }
 
-export class Repairs {
-  readonly #deps: RepairsDeps;
+export class LogRepairs {
+  readonly #deps: LogRepairsDeps;
   readonly #open = new Map<Partition, Repair>();
-  readonly #givenUp = new WeakSet<Partition>();
+  readonly #abandoned = new WeakSet<Partition>();
   readonly #recent = new WeakMap<Partition, { segment: Offset; atMs: number }[]>();
   readonly #notCopied = new WeakMap<Partition, BrokerId[]>();
   #peers: readonly RemoteReplica[] = [];
@@ -67,7 +67,7 @@ export class Repairs {
   #isWorking = false;
   #closed = false;
 
-  constructor(deps: RepairsDeps) {
+  constructor(deps: LogRepairsDeps) {
     this.#deps = deps;
   }
 
@@ -82,40 +82,41 @@ export class Repairs {
    */
   damageFound(partition: Partition, damage: LogError): boolean {
     partition.wake();
-    if (this.#take(partition, damage)) return true;
+    if (this.#startRepair(partition, damage)) return true;
     const { state, name } = partition;
-    const situation = partition.situation();
-    const need = situation === undefined ? 'none' : state.needOf(situation);
+    const situation = partition.replicationContext();
+    const need = situation === undefined ? 'none' : state.neededRole(situation);
     if (need === 'none') return false;
-    if (state.keptInUse()) logKeptInUse(this.#deps.logger, name, damage.message, need);
+    if (state.keptInUse()) logDamagedReplicaInUse(this.#deps.logger, name, damage.message, need);
     return true;
   }
 
   /** Takes a damaged log offline, unless it is being repaired or the partition cannot do without this replica. */
   review(partition: Partition): void {
-    const damage = partition.isDamagedInPart ? partition.log.damage : undefined;
-    if (damage !== undefined && !this.damageFound(partition, damage)) partition.log.giveUp();
+    const damage = partition.isPartlyDamaged ? partition.log.damage : undefined;
+    if (damage !== undefined && !this.damageFound(partition, damage))
+      partition.log.goOfflineIfDamaged();
   }
 
   /** Logs once that a follower cannot catch up, because this leader's log is damaged at `from`. */
   cannotCopy(partition: Partition, follower: BrokerId, from: Offset): void {
     const logged = this.#notCopied.get(partition) ?? [];
-    if (!partition.isDamagedInPart || logged.includes(follower)) return;
+    if (!partition.isPartlyDamaged || logged.includes(follower)) return;
     // Do not warn about the stuck follower yet if the damaged records may still be repaired.
     if (partition.state.condition !== 'needed' && partition.log.repair.missing.length === 0) return;
     this.#notCopied.set(partition, [...logged, follower]);
-    logCannotCopy(this.#deps.logger, partition.name, follower, from);
+    logReplicationBlocked(this.#deps.logger, partition.name, follower, from);
   }
 
   /**
    * Begins to repair a damaged log from other replicas, unless its repair is already running.
    * Returns false if the log cannot be repaired.
    */
-  #take(partition: Partition, damage: LogError): boolean {
+  #startRepair(partition: Partition, damage: LogError): boolean {
     if (this.#open.has(partition)) return true;
     const { image, clock, logger } = this.#deps;
     const isKnown = levelOf(image().features, METADATA_VERSION) >= REPAIR_LEVEL;
-    if (!isKnown || this.#closed || this.#givenUp.has(partition)) return false;
+    if (!isKnown || this.#closed || this.#abandoned.has(partition)) return false;
     logger.warn('a log is damaged: repairing it from other replicas', {
       partition: partition.name,
       reason: damage.message,
@@ -176,7 +177,8 @@ export class Repairs {
     this.#isWorking = true;
     this.#peers = this.#peersOf(partition);
     const obstacle = await this.#attempt(repair);
-    if (!this.#isInUse(repair) || log.repair.review().length === 0) this.#open.delete(partition);
+    if (!this.#isInUse(repair) || log.repair.recheckDamage().length === 0)
+      this.#open.delete(partition);
     else if (obstacle !== undefined) this.#giveUp(partition, obstacle);
     else this.#tryLater(repair);
     for (const peer of this.#peers) peer.close();
@@ -195,7 +197,7 @@ export class Repairs {
   async #attempt(repair: Repair): Promise<string | undefined> {
     const { clock, logger, metrics } = this.#deps;
     const { partition, log } = repair;
-    for (const { from: segment } of log.repair.review()) {
+    for (const { from: segment } of log.repair.recheckDamage()) {
       if (!this.#isInUse(repair)) return undefined;
       const atMs = clock.monotonicMs();
       const recent = (this.#recent.get(partition) ?? []).filter(
@@ -220,10 +222,10 @@ export class Repairs {
         do: 'check the disk',
       });
     }
-    return this.#obstacle(repair);
+    return this.#blocker(repair);
   }
 
-  #obstacle({ partition, log }: Repair): string | undefined {
+  #blocker({ partition, log }: Repair): string | undefined {
     const last = log.repair.missing.at(-1);
     const inSync = this.#peers.filter(({ isInSync }) => isInSync);
     if (last === undefined || inSync.length === 0) return undefined;
@@ -236,7 +238,7 @@ export class Repairs {
 
   #giveUp(partition: Partition, why: string): void {
     this.#open.delete(partition);
-    this.#givenUp.add(partition);
+    this.#abandoned.add(partition);
     this.#deps.logger.warn('could not repair a damaged log: it must be copied again', {
       partition: partition.name,
       why,
@@ -274,7 +276,7 @@ export class Repairs {
     repair.isStuck = true;
     logger.error('a damaged log is still not repaired', {
       partition: repair.partition.name,
-      segments: rangesText(repair.log.repair.review()),
+      segments: rangesText(repair.log.repair.recheckDamage()),
       do: 'bring all other replicas in sync, and check their disks; the repair then continues',
     });
   }

@@ -19,7 +19,7 @@ import type {
 } from '@relevo/rpc/gen/cluster/controller';
 import { storedPartition } from '@relevo/controller/metadata/partition-image';
 import type { Partition } from '../partition.ts';
-import type { LoopTurn } from '../loop-turn.ts';
+import type { EndOfTurnQueue } from '../loop-turn.ts';
 
 /** The most replicas that one request reports to the controller. */
 export const REPORTS_PER_REQUEST = 5_000;
@@ -28,11 +28,11 @@ const UNKNOWN_RETRY_MS = 250;
 
 export interface ReplicaReportsDeps {
   readonly timers: Timers;
-  readonly turn: LoopTurn;
+  readonly turn: EndOfTurnQueue;
   readonly logger: Logger;
   readonly localId: BrokerId;
   readonly image: () => ClusterImage;
-  readonly directory: Pick<LogDirectory, 'mustWrite' | 'writeNotes'>;
+  readonly directory: Pick<LogDirectory, 'hasUnwrittenFailures' | 'writeFailedLogs'>;
   /** This broker's epoch; undefined until it is registered. */
   readonly brokerEpoch: () => BrokerEpoch | undefined;
   readonly reportReplicas: (request: ReportReplicasRequest) => Promise<ReportReplicasResponse>;
@@ -45,7 +45,7 @@ export class ReplicaReports {
    * A replica's offline state is normally saved to disk before it is reported to the controller.
    * For these replicas that write has failed, so their next report is sent without it.
    */
-  readonly #withoutNote = new WeakSet<Partition>();
+  readonly #withoutOfflineMarker = new WeakSet<Partition>();
   #isSending = false;
   #closed = false;
 
@@ -60,7 +60,7 @@ export class ReplicaReports {
   review(partition: Partition): void {
     if (this.#closed || this.#reportOf(partition) === undefined) return;
     this.#queue.add(partition);
-    this.#deps.turn.atEnd(this.#send);
+    this.#deps.turn.defer(this.#send);
   }
 
   close(): void {
@@ -96,14 +96,14 @@ export class ReplicaReports {
       this.#queue.delete(partition);
       const report = this.#reportOf(partition);
       if (report === undefined) continue;
-      if (this.#waitsForNote(partition, report)) {
+      if (this.#awaitsOfflineMarker(partition, report)) {
         waiting.push(partition);
         continue;
       }
       sent.push(partition);
       replicas.push(report);
     }
-    if (waiting.length > 0) void this.#reviewAfterNotes(waiting);
+    if (waiting.length > 0) void this.#reviewAfterMarkers(waiting);
     if (replicas.length === 0) return;
     this.#isSending = true;
     this.#deps.reportReplicas({ brokerId: this.#deps.localId, brokerEpoch, replicas }).then(
@@ -127,14 +127,14 @@ export class ReplicaReports {
    * offline if it may lack records, so that it is not elected. That reason must be on disk first,
    * or after a restart the broker would take the offline status to mean that the log has failed.
    */
-  #waitsForNote(partition: Partition, { offline, mayLack }: ReplicaReport): boolean {
-    const wasRefused = this.#withoutNote.delete(partition);
-    return offline && mayLack && this.#deps.directory.mustWrite && !wasRefused;
+  #awaitsOfflineMarker(partition: Partition, { offline, mayLack }: ReplicaReport): boolean {
+    const wasRefused = this.#withoutOfflineMarker.delete(partition);
+    return offline && mayLack && this.#deps.directory.hasUnwrittenFailures && !wasRefused;
   }
 
-  async #reviewAfterNotes(partitions: readonly Partition[]): Promise<void> {
-    await this.#deps.directory.writeNotes().catch(() => {
-      for (const partition of partitions) this.#withoutNote.add(partition);
+  async #reviewAfterMarkers(partitions: readonly Partition[]): Promise<void> {
+    await this.#deps.directory.writeFailedLogs().catch(() => {
+      for (const partition of partitions) this.#withoutOfflineMarker.add(partition);
     });
     for (const partition of partitions) this.review(partition);
   }

@@ -5,7 +5,7 @@
  * One log is read at a time, at a limited rate. Each log's first check comes at a pseudo-random
  * time within the interval, which differs with each broker start. That spreads the load, and a
  * broker that restarts often does not always miss the same logs. Damage goes to
- * `Repairs.damageFound`. The checkpoint files of the data directory are checked once per interval
+ * `LogRepairs.damageFound`. The checkpoint files of the data directory are checked once per interval
  * too.
  */
 import { utf8Encode } from '@relevo/base/bytes';
@@ -20,14 +20,14 @@ import type { Partition } from '../partition.ts';
 import type { BackgroundWork } from '../quiescence.ts';
 
 /** Bytes read at a time; checking them takes a fraction of a millisecond. */
-export const SCRUB_PIECE_BYTES: number = 128 * 1024;
+export const SCRUB_CHUNK_BYTES: number = 128 * 1024;
 /** The shortest interval at which the scrubber looks for logs that are new or due to be checked. */
 const LOOK_MIN_MS = 250;
 const LOOK_MAX_MS = 60_000;
 /** How many empty logs the scrubber skips before it yields to the event loop. */
 const EMPTY_PER_TURN = 100;
 
-export interface ScrubberOptions {
+export interface LogScrubberOptions {
   /**
    * The interval between background integrity checks of a log (`log.scrub.interval.ms`). 0 disables
    * them.
@@ -37,7 +37,7 @@ export interface ScrubberOptions {
   readonly bytesPerSecond: number;
 }
 
-export interface ScrubberDeps {
+export interface LogScrubberDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly crc32c: Crc32c;
@@ -60,9 +60,9 @@ interface Passes {
   sinceMs: number;
 }
 
-export class Scrubber implements BackgroundWork {
-  readonly #deps: ScrubberDeps;
-  readonly #options: ScrubberOptions;
+export class LogScrubber implements BackgroundWork {
+  readonly #deps: LogScrubberDeps;
+  readonly #options: LogScrubberOptions;
   readonly #passes = new WeakMap<PartitionLog, Passes>();
   /**
    * A hash salt that changes with each broker start, so that the logs get their first scrub at
@@ -76,7 +76,7 @@ export class Scrubber implements BackgroundWork {
   #checkpointsDueMs: number;
   #closed = false;
 
-  constructor(deps: ScrubberDeps, options: ScrubberOptions) {
+  constructor(deps: LogScrubberDeps, options: LogScrubberOptions) {
     this.#deps = deps;
     this.#options = options;
     this.#checkpointsDueMs = deps.clock.monotonicMs() + options.intervalMs;
@@ -85,7 +85,7 @@ export class Scrubber implements BackgroundWork {
   }
 
   start(): void {
-    if (this.#options.intervalMs > 0) this.#after(this.#lookMs);
+    if (this.#options.intervalMs > 0) this.#schedule(this.#scanIntervalMs);
   }
 
   dueInMs({ log }: Partition): number {
@@ -100,32 +100,32 @@ export class Scrubber implements BackgroundWork {
     this.#current?.close();
   }
 
-  get #lookMs(): number {
+  get #scanIntervalMs(): number {
     return Math.min(Math.max(LOOK_MIN_MS, this.#options.intervalMs / 10), LOOK_MAX_MS);
   }
 
-  #after(delayMs: number): void {
+  #schedule(delayMs: number): void {
     this.#timer = this.#deps.timers.after(delayMs, this.#work);
   }
 
   readonly #work = (): void => {
     if (this.#closed) return;
     if (this.#deps.isRecovering()) {
-      this.#after(this.#lookMs);
+      this.#schedule(this.#scanIntervalMs);
       return;
     }
     void this.#repairCheckpoints();
-    if (this.#due.length === 0) this.#due = this.#look();
+    if (this.#due.length === 0) this.#due = this.#findDueLogs();
     for (let passed = 0; passed < EMPTY_PER_TURN; passed++) {
       const log = this.#due.pop();
       if (log === undefined) break;
       const scrub = this.#begin(log);
       if (scrub === undefined) continue;
       this.#current = scrub;
-      void this.#readOn(log, scrub);
+      void this.#readNextChunk(log, scrub);
       return;
     }
-    this.#after(this.#due.length > 0 ? 1 : this.#lookMs);
+    this.#schedule(this.#due.length > 0 ? 1 : this.#scanIntervalMs);
   };
 
   async #repairCheckpoints(): Promise<void> {
@@ -142,7 +142,7 @@ export class Scrubber implements BackgroundWork {
   }
 
   /** Returns the logs that are due for an integrity check, sorted so that the most overdue one is last. */
-  #look(): PartitionLog[] {
+  #findDueLogs(): PartitionLog[] {
     const nowMs = this.#deps.clock.monotonicMs();
     const due: { readonly log: PartitionLog; readonly dueMs: number }[] = [];
     for (const partition of this.#deps.table.awake()) {
@@ -157,7 +157,7 @@ export class Scrubber implements BackgroundWork {
   #passesOf(log: PartitionLog, nowMs: number): Passes {
     let passes = this.#passes.get(log);
     if (passes === undefined) {
-      const dueMs = nowMs + this.#spread(log, 0) * this.#options.intervalMs;
+      const dueMs = nowMs + this.#jitter(log, 0) * this.#options.intervalMs;
       passes = { begun: 0, dueMs, sinceMs: nowMs };
       this.#passes.set(log, passes);
     }
@@ -175,21 +175,21 @@ export class Scrubber implements BackgroundWork {
       return undefined;
     }
     passes.begun += 1;
-    return log.scrub(this.#spread(log, passes.begun));
+    return log.scrub(this.#jitter(log, passes.begun));
   }
 
   /**
    * Returns jitter in [0, 1): a hash of the log's directory, the number of the scrub, and a salt
    * that changes with each broker start.
    */
-  #spread({ directory }: PartitionLog, number: number): number {
+  #jitter({ directory }: PartitionLog, number: number): number {
     return this.#deps.crc32c(utf8Encode(`${this.#salt} ${directory} ${number}`)) / 2 ** 32;
   }
 
-  async #readOn(log: PartitionLog, scrub: LogScrub): Promise<void> {
+  async #readNextChunk(log: PartitionLog, scrub: LogScrub): Promise<void> {
     const { clock, metrics } = this.#deps;
     const startedMs = clock.monotonicMs();
-    const { bytes, damage } = await scrub.next(SCRUB_PIECE_BYTES);
+    const { bytes, damage } = await scrub.next(SCRUB_CHUNK_BYTES);
     metrics.scrubbedBytes.add(bytes);
     if (damage !== undefined) metrics.scrubDamage.add(1);
     if (this.#closed) {
@@ -201,7 +201,7 @@ export class Scrubber implements BackgroundWork {
     const costMs = (bytes / this.#options.bytesPerSecond) * 1000;
     this.#timer = this.#deps.timers.after(Math.max(1, costMs - (nowMs - startedMs)), () => {
       if (scrub.isDone || this.#closed) this.#work();
-      else void this.#readOn(log, scrub);
+      else void this.#readNextChunk(log, scrub);
     });
   }
 

@@ -5,7 +5,7 @@
  *     logStartOffset          localLogStartOffset          logEndOffset
  *           ├── remote: object store ──┼──── local: the disk ────┤
  */
-import { Loading } from '@relevo/archive/loading';
+import { PendingLoad } from '@relevo/archive/loading';
 import { sliceBatches } from '@relevo/archive/remote-logs';
 import type { Offset } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
@@ -15,12 +15,12 @@ import type { AbortedTransaction } from '@relevo/record/batch-filter';
 import { endOffsetOf } from '@relevo/record/validate';
 import type { ClientLatency } from '@relevo/replication/client-latency';
 import type { RemoteReads } from '../archive/remote-reads.ts';
-import { withoutEmpty } from '../empty-batches.ts';
+import { skipEmptyBatches } from '../empty-batches.ts';
 import type { FurtherReads } from '../empty-batches.ts';
 import type { ReadOptions } from '../partition-io.ts';
 import type { Partition } from '../partition.ts';
 
-export interface LogRange {
+export interface LogRangeReader {
   /**
    * Reads whole batches from `options.offset` on, and none that ends above `end`. Returns a promise
    * only while it reads the disk. Fails with a LogError or a StoreError.
@@ -35,7 +35,7 @@ export type RangeRead =
       readonly batches: Uint8Array;
       readonly aborted: readonly AbortedTransaction[];
     }
-  | { readonly kind: 'loading'; readonly loading: Loading }
+  | { readonly kind: 'loading'; readonly loading: PendingLoad }
   /** `ReadOptions.allocate` has refused to provide memory for the batches. */
   | { readonly kind: 'noMemory' }
   /** The read found only empty batches before `nextOffset`, and the reader asked to skip those. */
@@ -47,15 +47,15 @@ export type RangeRead =
 
 const NOTHING: Uint8Array = new Uint8Array(0);
 
-export interface LocalRangeDeps {
+export interface LocalLogReaderDeps {
   readonly clock: Clock;
   readonly latency: ClientLatency;
 }
 
-export class LocalRange implements LogRange {
-  readonly #deps: LocalRangeDeps;
+export class LocalLogReader implements LogRangeReader {
+  readonly #deps: LocalLogReaderDeps;
 
-  constructor(deps: LocalRangeDeps) {
+  constructor(deps: LocalLogReaderDeps) {
     this.#deps = deps;
   }
 
@@ -67,7 +67,7 @@ export class LocalRange implements LogRange {
         ? through.cache.read(partition.log, { from, maxBytes, upTo: end, atLeastOne }, through)
         : partition.log.readInto({ from, maxBytes, upTo: end, atLeastOne, allocate });
     let batches = read(offset as Offset);
-    if (skipsEmpty !== undefined) batches = withoutEmpty(batches, { skipsEmpty, end, read });
+    if (skipsEmpty !== undefined) batches = skipEmptyBatches(batches, { skipsEmpty, end, read });
     if (batches === undefined) return { kind: 'noMemory' };
     if (!(batches instanceof Promise)) return withLocalAborts(partition, options, batches);
     const { clock, latency } = this.#deps;
@@ -100,7 +100,7 @@ export class LocalRange implements LogRange {
  * Reads the offsets that are only in the object store. Each read is served from one cached block,
  * which lists its own aborted transactions.
  */
-export class RemoteRange implements LogRange {
+export class RemoteLogReader implements LogRangeReader {
   readonly #remote: RemoteReads;
 
   constructor(remote: RemoteReads) {
@@ -110,7 +110,7 @@ export class RemoteRange implements LogRange {
   read(partition: Partition, options: ReadOptions, end: Offset): RangeRead {
     const { offset, maxBytes, atLeastOne, allocate, skipsEmpty, upTo } = options;
     const block = this.#remote.blockAt(partition, offset);
-    if (block instanceof Loading) return { kind: 'loading', loading: block };
+    if (block instanceof PendingLoad) return { kind: 'loading', loading: block };
     const cached = sliceBatches(block.batches, offset, { upTo: end, maxBytes, atLeastOne });
     const nextOffset = endOffsetOf(cached);
     if (nextOffset === undefined)
@@ -120,7 +120,7 @@ export class RemoteRange implements LogRange {
     copy.set(cached);
     // Even a tiered topic can have batches without records, if it used to be a compacted topic.
     const batches = skipsEmpty
-      ? withoutEmpty(copy, { skipsEmpty, end, read: () => undefined })
+      ? skipEmptyBatches(copy, { skipsEmpty, end, read: () => undefined })
       : copy;
     if (!(batches instanceof Uint8Array)) return { kind: 'onlyEmpty', nextOffset };
     if (upTo !== 'stable') return { kind: 'batches', batches, aborted: NONE_ABORTED };

@@ -12,14 +12,14 @@ import { batchLimit } from '@relevo/controller/cluster/size-limits';
 import type { RemoteReads } from '../archive/remote-reads.ts';
 import type { FollowerReads } from '../follower-reads.ts';
 import { knownProducers } from '../known-producers.ts';
-import type { Lease } from '../lease.ts';
+import type { BrokerLease } from '../lease.ts';
 import type {
   EpochOutcome,
   EpochQuery,
-  FollowedPartition,
+  FollowerPartitionState,
   FoundOffset,
   KnownProducer,
-  LedPartition,
+  LeaderPartitionState,
   LogQuery,
   OffsetOutcome,
   OffsetQuery,
@@ -28,7 +28,7 @@ import type {
 } from '../partition-io.ts';
 import type { PartitionTable } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
-import { assertKnowsLatest, endOf, refused } from './read-checks.ts';
+import { assertLeaderIsCurrent, readableEndOffset, refusedRead } from './read-checks.ts';
 import type { ReadChecks } from './read-checks.ts';
 
 /**
@@ -47,7 +47,7 @@ export interface PartitionQueriesDeps {
   readonly timers: Timers;
   readonly table: PartitionTable;
   readonly image: () => ClusterImage;
-  readonly lease: Lease;
+  readonly lease: BrokerLease;
   readonly readChecks: ReadChecks;
   readonly remote: RemoteReads;
   readonly followerReads: FollowerReads | undefined;
@@ -64,7 +64,7 @@ export class PartitionQueries {
    * Returns the partition's current state, or undefined if this broker does not lead it. See
    * `PartitionIo.led`.
    */
-  led({ topicId, partition: number }: PartitionAddress): LedPartition | undefined {
+  led({ topicId, partition: number }: PartitionAddress): LeaderPartitionState | undefined {
     const held = this.#deps.table.find(topicId, number);
     const replica = held?.leader?.replica;
     if (held === undefined || replica === undefined) return undefined;
@@ -91,7 +91,7 @@ export class PartitionQueries {
    * Returns the partition's offsets if this broker follows it and may serve clients, else
    * undefined. See `PartitionIo.followed`.
    */
-  followed({ topicId, partition }: PartitionAddress): FollowedPartition | undefined {
+  followed({ topicId, partition }: PartitionAddress): FollowerPartitionState | undefined {
     const held = this.#deps.table.find(topicId, partition);
     if (!held || this.#deps.followerReads?.readableFrom(held) === undefined) return undefined;
     return { held, highWatermark: held.highWatermark, lastStableOffset: held.lastStableOffset };
@@ -118,7 +118,7 @@ export class PartitionQueries {
   producers(at: PartitionAddress): readonly KnownProducer[] | ReadRefusal {
     const partition = this.#deps.table.find(at.topicId, at.partition);
     const refusal = this.#deps.readChecks.leaderRefusal(at, ANY_EPOCH, partition);
-    if (refusal !== undefined || partition === undefined) return refused(refusal);
+    if (refusal !== undefined || partition === undefined) return refusedRead(refusal);
     return knownProducers(partition, this.#deps.clock);
   }
 
@@ -137,7 +137,7 @@ export class PartitionQueries {
     }
     // Check again that this broker may answer as the leader: the lookup may have taken long, or the
     // process may have been paused.
-    const outcomes = found.map((outcome, at) => this.#stillTrue(queries[at], outcome));
+    const outcomes = found.map((outcome, at) => this.#ifStillLeader(queries[at], outcome));
     // A heartbeat that is merely late must not cause a refusal: with thousands of partitions,
     // librdkafka takes many seconds to ask again.
     if (!lease.isCertain() && lease.isValidOrExtended() && attempt < ATTEMPTS_MAX)
@@ -152,7 +152,7 @@ export class PartitionQueries {
     const partition = this.#deps.table.find(query.topicId, query.partition);
     const refusal = this.#deps.readChecks.leaderRefusal(query, query.leaderEpoch, partition);
     if (refusal !== undefined || partition?.leader === undefined) {
-      return refused(refusal);
+      return refusedRead(refusal);
     }
     const { leaderEpoch } = partition.leader.replica;
     try {
@@ -160,7 +160,7 @@ export class PartitionQueries {
     } catch (error) {
       if (error instanceof StoreError) return this.#deps.readChecks.storeFailed(partition, error);
       if (!(error instanceof ApiError)) throw error;
-      return refused(error);
+      return refusedRead(error);
     }
   }
 
@@ -168,14 +168,14 @@ export class PartitionQueries {
    * Returns `outcome` if this broker is certain that it still leads under the same epoch, else a
    * refusal.
    */
-  #stillTrue<Answer extends object>(
+  #ifStillLeader<Answer extends object>(
     at: PartitionAddress | undefined,
     outcome: Led<Answer> | ReadRefusal,
   ): Led<Answer> | ReadRefusal {
     if (at === undefined || outcome.kind === 'refused') return outcome;
     const partition = this.#deps.table.find(at.topicId, at.partition);
     const refusal = this.#deps.readChecks.leaderRefusal(at, outcome.leaderEpoch, partition);
-    if (refusal !== undefined) return refused(refusal);
+    if (refusal !== undefined) return refusedRead(refusal);
     // Also check the leader epoch in the cluster metadata. If that names a new leader, the local
     // replica may still act as leader for a few event-loop turns.
     const topic = partition && this.#deps.image().topicsById.get(partition.topicId);
@@ -183,7 +183,7 @@ export class PartitionQueries {
     if (this.#deps.readChecks.isCertain && isCurrent) return outcome;
     const message =
       'no controller has confirmed recently that this broker still leads: try again shortly';
-    return refused({ code: 'OFFSET_NOT_AVAILABLE', message });
+    return refusedRead({ code: 'OFFSET_NOT_AVAILABLE', message });
   }
 }
 
@@ -196,7 +196,7 @@ async function offsetIn(
   { spec, upTo }: OffsetQuery,
   remote: RemoteReads,
 ): Promise<OffsetAnswer> {
-  const end = endOf(partition, upTo);
+  const end = readableEndOffset(partition, upTo);
   const { logStartOffset, localLogStartOffset, pointer } = partition;
   if (spec === 'earliest') return boundOf(partition, logStartOffset);
   if (spec === 'earliestLocal')
@@ -217,7 +217,7 @@ async function offsetIn(
     const message = `${spec} is not a valid time: use earliest, latest, or ms since 1970 (0 or greater)`;
     throw new ApiError('INVALID_REQUEST', message);
   }
-  assertKnowsLatest(partition);
+  assertLeaderIsCurrent(partition);
   if (spec === 'latest') return boundOf(partition, end);
   const wanted = spec === 'latestTimestamp' ? 'latest' : spec;
   const found = await remote.offsetForTimestamp(partition, wanted, end);
@@ -237,11 +237,11 @@ async function endOfEpoch(
   asked: number,
   remote: RemoteReads,
 ): Promise<{ readonly epoch: number; readonly endOffset: number }> {
-  assertKnowsLatest(partition);
+  assertLeaderIsCurrent(partition);
   if (asked < 0 || asked > partition.log.latestEpoch) return { epoch: -1, endOffset: -1 };
   return untilLoaded(() => {
     // Check again: this broker may have stopped leading while it waited for the object store.
-    assertKnowsLatest(partition);
+    assertLeaderIsCurrent(partition);
     return remote.endOfEpoch(partition, asked as LeaderEpoch);
   });
 }

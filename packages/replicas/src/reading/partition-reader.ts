@@ -5,11 +5,11 @@
  *
  *     1. May this replica answer?   `ReadChecks`, and again after any wait
  *     2. Where are the bytes?       at a follower near the client, or in the remote or the local range
- *     3. Read them.                 `LogRange`
+ *     3. Read them.                 `LogRangeReader`
  *
  * An attempt returns the result for the client, or a `Retry`. Reads from memory are synchronous.
  */
-import { Loading } from '@relevo/archive/loading';
+import { PendingLoad } from '@relevo/archive/loading';
 import { ApiError } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';
 import { StoreError } from '@relevo/base/object-store';
@@ -22,13 +22,13 @@ import type { AbortedTransaction } from '@relevo/record/batch-filter';
 import type { ClientLatency } from '@relevo/replication/client-latency';
 import type { RemoteReads } from '../archive/remote-reads.ts';
 import type { FollowerReads } from '../follower-reads.ts';
-import type { PartitionAddress, ReadOptions, ReadOutcome, ReadRecords } from '../partition-io.ts';
+import type { PartitionAddress, ReadOptions, ReadOutcome, ReadSuccess } from '../partition-io.ts';
 import type { PartitionTable } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
 import { notLeaderRefusal } from '../refusals.ts';
-import { LocalRange, RemoteRange } from './log-ranges.ts';
-import type { LogRange, RangeRead } from './log-ranges.ts';
-import { endOf, refused } from './read-checks.ts';
+import { LocalLogReader, RemoteLogReader } from './log-ranges.ts';
+import type { LogRangeReader, RangeRead } from './log-ranges.ts';
+import { readableEndOffset, refusedRead } from './read-checks.ts';
 import type { ReadChecks } from './read-checks.ts';
 
 const NOTHING: Uint8Array = new Uint8Array(0);
@@ -50,7 +50,7 @@ interface Attempt {
 interface Retry {
   readonly kind: 'retry';
   readonly options: ReadOptions;
-  readonly after?: Loading;
+  readonly after?: PendingLoad;
 }
 
 type AttemptResult = ReadOutcome | Retry;
@@ -67,13 +67,13 @@ export interface PartitionReaderDeps {
 
 export class PartitionReader {
   readonly #deps: PartitionReaderDeps;
-  readonly #local: LogRange;
-  readonly #remote: LogRange;
+  readonly #local: LogRangeReader;
+  readonly #remote: LogRangeReader;
 
   constructor(deps: PartitionReaderDeps) {
     this.#deps = deps;
-    this.#local = new LocalRange(deps);
-    this.#remote = new RemoteRange(deps.remote);
+    this.#local = new LocalLogReader(deps);
+    this.#remote = new RemoteLogReader(deps.remote);
   }
 
   /**
@@ -106,10 +106,10 @@ export class PartitionReader {
     const { table, readChecks } = this.#deps;
     const partition = table.find(at.topicId, at.partition);
     const refusal = readChecks.replicaRefusal(at, options, partition);
-    if (partition === undefined) return refused(refusal);
+    if (partition === undefined) return refusedRead(refusal);
     const isAtFollower = options.zone !== undefined && partition.follower !== undefined;
     if (refusal !== undefined)
-      return this.#decline({ at, options, partition, isAtFollower }, refused(refusal));
+      return this.#refuse({ at, options, partition, isAtFollower }, refusedRead(refusal));
     const { highWatermark, lastStableOffset } = partition;
     const attempt = { at, options, partition, isAtFollower, highWatermark, lastStableOffset };
     try {
@@ -127,10 +127,10 @@ export class PartitionReader {
   #checkPosition(attempt: Attempt): AttemptResult | undefined {
     const { partition, options, highWatermark, lastStableOffset } = attempt;
     const from = this.#deps.readChecks.divergence(partition, options);
-    if (from instanceof Loading) return whileLoading(attempt, from);
+    if (from instanceof PendingLoad) return whileLoading(attempt, from);
     if (from !== undefined) {
       const ends = { highWatermark, lastStableOffset, logStartOffset: partition.logStartOffset };
-      return this.#decline(attempt, { kind: 'diverging', from, ...ends });
+      return this.#refuse(attempt, { kind: 'diverging', from, ...ends });
     }
     this.#deps.readChecks.checkRange(partition, options.offset as Offset);
     return undefined;
@@ -141,7 +141,7 @@ export class PartitionReader {
     const { offset, upTo, maxBytes, atLeastOne } = options;
     const readReplica = this.#deps.followerReads?.select(partition, options);
     if (readReplica !== undefined) return { ...recordsOf(attempt), readReplica };
-    const end = endOf(partition, upTo);
+    const end = readableEndOffset(partition, upTo);
     if (offset >= end || (maxBytes === 0 && !atLeastOne)) return recordsOf(attempt);
     const range = offset < partition.localLogStartOffset ? this.#remote : this.#local;
     const read = range.read(partition, options, end);
@@ -157,7 +157,7 @@ export class PartitionReader {
     // Check again that this replica may serve the fetch. During the read, it may have lost its role
     // as leader or follower, or the broker's lease from the controller may have expired.
     const refusal = this.#deps.readChecks.replicaRefusal(at, options, partition);
-    if (refusal !== undefined) return this.#decline(attempt, refused(refusal));
+    if (refusal !== undefined) return this.#refuse(attempt, refusedRead(refusal));
     switch (read.kind) {
       case 'batches':
         return recordsOf(attempt, read.batches, read.aborted);
@@ -179,7 +179,7 @@ export class PartitionReader {
       }
       case 'stale': {
         const message = `the log of ${partition.name} has changed during the read: try again`;
-        return this.#decline(attempt, refused({ code: 'OFFSET_NOT_AVAILABLE', message }));
+        return this.#refuse(attempt, refusedRead({ code: 'OFFSET_NOT_AVAILABLE', message }));
       }
     }
   }
@@ -191,28 +191,28 @@ export class PartitionReader {
   #failed(attempt: Attempt, error: unknown): ReadOutcome {
     const { partition, options } = attempt;
     if (error instanceof StoreError)
-      return this.#decline(attempt, this.#deps.readChecks.storeFailed(partition, error));
+      return this.#refuse(attempt, this.#deps.readChecks.storeFailed(partition, error));
     const cause = damagedPart(partition, options.offset, error);
     if (!(cause instanceof ApiError)) throw cause;
-    return this.#decline(attempt, refused(cause));
+    return this.#refuse(attempt, refusedRead(cause));
   }
 
   /** Refuses a read. A leader returns `reason`; a follower returns "not leader", so the client asks the leader. */
-  #decline(
+  #refuse(
     { at, options, partition, isAtFollower }: Omit<Attempt, 'highWatermark' | 'lastStableOffset'>,
-    reason: Exclude<ReadOutcome, ReadRecords>,
+    reason: Exclude<ReadOutcome, ReadSuccess>,
   ): ReadOutcome {
     if (!isAtFollower) return reason;
     const { followerReads, image } = this.#deps;
     followerReads?.changed(partition);
-    const refusal = refused(notLeaderRefusal(image(), at, partition));
+    const refusal = refusedRead(notLeaderRefusal(image(), at, partition));
     return followerReads?.keepsClient(partition, options)
       ? { ...refusal, awaitsFailover: true }
       : refusal;
   }
 }
 
-const whileLoading = (attempt: Attempt, loading: Loading): AttemptResult =>
+const whileLoading = (attempt: Attempt, loading: PendingLoad): AttemptResult =>
   attempt.options.waitsForStore === false
     ? { ...recordsOf(attempt), loading }
     : { kind: 'retry', options: attempt.options, after: loading };
@@ -221,7 +221,7 @@ const recordsOf = (
   { partition: held, highWatermark, lastStableOffset }: Attempt,
   batches: Uint8Array = NOTHING,
   aborted: readonly AbortedTransaction[] = NONE_ABORTED,
-): ReadRecords => ({
+): ReadSuccess => ({
   kind: 'records',
   held,
   batches,
@@ -236,7 +236,7 @@ const recordsOf = (
  * replica stays in use despite the damage. Returns any other error unchanged.
  */
 function damagedPart(partition: Partition, offset: number, error: unknown): unknown {
-  if (!(error instanceof LogError) || error.kind !== 'corrupt' || !partition.isDamagedInPart) {
+  if (!(error instanceof LogError) || error.kind !== 'corrupt' || !partition.isPartlyDamaged) {
     return error;
   }
   const { missing } = partition.log.repair;

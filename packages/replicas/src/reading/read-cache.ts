@@ -30,7 +30,7 @@ type Batches = Uint8Array | undefined;
 type Read = Batches | Promise<Batches>;
 
 /** What the cache needs from the fetch that reads through it. */
-export interface CacheClient {
+export interface ReadCacheClient {
   /** Adds `cached`, or else a new buffer, to the fetch if it has room. The fetch must `release` it later. */
   readonly allocate: (length: number, cached?: Uint8Array) => Uint8Array | undefined;
   /** Schedules a read-ahead for the time after the response has been sent. */
@@ -83,7 +83,7 @@ export class ReadCache {
    */
   readonly #evictable = new Set<Chunk>();
   /** For each shared buffer, how many chunks and responses use it besides the first. */
-  readonly #sharers = new WeakMap<Uint8Array, number>();
+  readonly #refCounts = new WeakMap<Uint8Array, number>();
   readonly #hitBytes: Counter;
   #bytes = 0;
   #timer: TimerHandle | undefined;
@@ -105,7 +105,7 @@ export class ReadCache {
    * Like `PartitionLog.readInto`, but may return fewer batches, to end where a chunk ends. The
    * caller must not modify the batches.
    */
-  read(log: PartitionLog, request: LogReadOptions, client: CacheClient): Read {
+  read(log: PartitionLog, request: LogReadOptions, client: ReadCacheClient): Read {
     if (this.#bytes > 0 && this.#bytesMax() === 0) this.#expire(Infinity);
     const cached: CachedLog = this.#logs.get(log) ?? { log, chunks: new Set(), cursors: [] };
     this.#logs.set(log, cached);
@@ -141,9 +141,9 @@ export class ReadCache {
 
   /** Ends one use of a buffer. After its last use, the buffer returns to the memory pool. */
   release(buffer: Uint8Array): void {
-    const sharers = this.#sharers.get(buffer) ?? 0;
-    if (sharers === 0) this.#deps.memory.give(buffer);
-    else this.#sharers.set(buffer, sharers - 1);
+    const sharers = this.#refCounts.get(buffer) ?? 0;
+    if (sharers === 0) this.#deps.memory.release(buffer);
+    else this.#refCounts.set(buffer, sharers - 1);
   }
 
   close(): void {
@@ -152,10 +152,10 @@ export class ReadCache {
   }
 
   #share(buffer: Uint8Array): void {
-    this.#sharers.set(buffer, (this.#sharers.get(buffer) ?? 0) + 1);
+    this.#refCounts.set(buffer, (this.#refCounts.get(buffer) ?? 0) + 1);
   }
 
-  #serve(cached: CachedLog, request: LogReadOptions, client: CacheClient): Read {
+  #serve(cached: CachedLog, request: LogReadOptions, client: ReadCacheClient): Read {
     for (const chunk of cached.chunks) {
       const { buffer } = chunk;
       const batches = answerFrom(chunk, request, client.minBytes);
@@ -190,7 +190,7 @@ export class ReadCache {
   }
 
   /** Reads the log, and keeps the result as a chunk if there is room. A read-ahead has no `client`. */
-  #load(owner: CachedLog, request: LogReadOptions, client?: CacheClient): Read {
+  #load(owner: CachedLog, request: LogReadOptions, client?: ReadCacheClient): Read {
     const { clock, memory } = this.#deps;
     const chunk: Chunk = {
       owner,
@@ -206,7 +206,7 @@ export class ReadCache {
       // The log asks again if the previous buffer was too small for the first batch.
       this.#drop(chunk);
       if (!this.#makeRoom(owner, length)) return client?.allocate(length);
-      const buffer = client ? client.allocate(length) : memory.take(length);
+      const buffer = client ? client.allocate(length) : memory.acquire(length);
       if (buffer === undefined) return undefined;
       if (client) this.#share(buffer);
       owner.chunks.add(chunk);

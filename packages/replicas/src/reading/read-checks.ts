@@ -4,31 +4,31 @@
  * leader existed: the latest offset, OFFSET_OUT_OF_RANGE and a diverging epoch. Only a leader that
  * cannot have been replaced gives those (see `lease.ts`); a follower never does.
  */
-import { Loading } from '@relevo/archive/loading';
+import { PendingLoad } from '@relevo/archive/loading';
 import { ApiError } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
-import { limitedLogger } from '@relevo/base/limited-logger';
+import { rateLimitedLogger } from '@relevo/base/limited-logger';
 import type { StoreError } from '@relevo/base/object-store';
 import type { Clock, Logger, Timers } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import { judgePosition } from '@relevo/replication/divergence';
+import { compareWithLeaderLog } from '@relevo/replication/divergence';
 import type { EpochEnd } from '@relevo/replication/divergence';
 import type { RemoteReads } from '../archive/remote-reads.ts';
 import type { ExtendedLeases } from '../extended-leases.ts';
 import type { FollowerReads } from '../follower-reads.ts';
-import { leaseRefusal } from '../lease.ts';
-import type { Lease } from '../lease.ts';
+import { invalidLeaseError } from '../lease.ts';
+import type { BrokerLease } from '../lease.ts';
 import type { PartitionAddress, ReadOptions, ReadRefusal, Refusal } from '../partition-io.ts';
 import type { Partition } from '../partition.ts';
-import { refusalOf } from '../refusals.ts';
+import { leadershipError } from '../refusals.ts';
 
 export interface ReadChecksDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly logger: Logger;
   readonly image: () => ClusterImage;
-  readonly lease: Lease;
+  readonly lease: BrokerLease;
   readonly extendedLeases: ExtendedLeases;
   readonly remote: RemoteReads;
   readonly followerReads: FollowerReads | undefined;
@@ -38,7 +38,7 @@ export class ReadChecks {
   readonly #deps: ReadChecksDeps;
 
   constructor(deps: ReadChecksDeps) {
-    this.#deps = { ...deps, logger: limitedLogger(deps) };
+    this.#deps = { ...deps, logger: rateLimitedLogger(deps) };
   }
 
   /** Returns why this broker cannot serve the read now, as the leader or as a follower. */
@@ -60,8 +60,8 @@ export class ReadChecks {
   ): Refusal | undefined {
     const { lease, extendedLeases, image } = this.#deps;
     const hasLease = lease.isValidOrExtended() || extendedLeases.covers(partition);
-    if (!hasLease) return leaseRefusal(lease);
-    return refusalOf(image(), at, leaderEpoch, partition);
+    if (!hasLease) return invalidLeaseError(lease);
+    return leadershipError(image(), at, leaderEpoch, partition);
   }
 
   get isCertain(): boolean {
@@ -75,7 +75,7 @@ export class ReadChecks {
   divergence(
     partition: Partition,
     { offset, lastEpoch }: ReadOptions,
-  ): EpochEnd | undefined | Loading {
+  ): EpochEnd | undefined | PendingLoad {
     if (lastEpoch === undefined || lastEpoch < 0) return undefined;
     const epoch = (partition.leader ?? partition.follower)?.replica.leaderEpoch ?? NO_LEADER_EPOCH;
     if (lastEpoch > epoch) {
@@ -87,8 +87,8 @@ export class ReadChecks {
     const position = { lastEpoch: lastEpoch as LeaderEpoch, endOffset: offset as Offset };
     const { logStartOffset, localLogStartOffset, logEndOffset } = partition;
     const own = this.#deps.remote.endOfEpoch(partition, position.lastEpoch);
-    if (own instanceof Loading) return own;
-    const verdict = judgePosition(
+    if (own instanceof PendingLoad) return own;
+    const verdict = compareWithLeaderLog(
       { localLogStartOffset, logEndOffset, endOffsetForEpoch: () => own },
       position,
       logStartOffset,
@@ -97,7 +97,7 @@ export class ReadChecks {
     this.#assertCertain(partition);
     // Report no divergence until this leader's log is known to have all acknowledged records
     // (`isVerified`). Until then, the leader may be the one that is wrong, not the client.
-    if (!partition.state.isVerified) assertKnowsLatest(partition);
+    if (!partition.state.isVerified) assertLeaderIsCurrent(partition);
     return verdict.from;
   }
 
@@ -152,12 +152,12 @@ export class ReadChecks {
 }
 
 /** Returns the offset below which a reader with this isolation may read. */
-export function endOf(partition: Partition, upTo: ReadOptions['upTo']): Offset {
+export function readableEndOffset(partition: Partition, upTo: ReadOptions['upTo']): Offset {
   if (upTo === 'stable') return partition.lastStableOffset;
   return upTo === 'logEnd' ? partition.logEndOffset : partition.highWatermark;
 }
 
-export function assertKnowsLatest({ knowsLatest, name }: Partition): void {
+export function assertLeaderIsCurrent({ knowsLatest, name }: Partition): void {
   if (knowsLatest) return;
   const message =
     `the new leader of ${name} does not know yet what the old one had committed: ` +
@@ -166,7 +166,7 @@ export function assertKnowsLatest({ knowsLatest, name }: Partition): void {
 }
 
 /** Converts a refusal into a read result. A missing refusal is a bug, and gives UNKNOWN_SERVER_ERROR. */
-export const refused = (refusal: Refusal | undefined): ReadRefusal => ({
+export const refusedRead = (refusal: Refusal | undefined): ReadRefusal => ({
   kind: 'refused',
   code: refusal?.code ?? 'UNKNOWN_SERVER_ERROR',
   message: refusal?.message ?? '',

@@ -26,7 +26,7 @@ export interface EpochCallsDeps {
  * The answer is yes only if the replica is running as a follower of that epoch. A matching epoch in
  * this broker's metadata is not enough, because just after a restart that metadata may be stale.
  */
-export function epochsRoute(
+export function confirmEpochsRoute(
   { clusterId, localId, table, image }: EpochCallsDeps,
   isExtensible: (partition: Partition) => boolean,
 ): Route {
@@ -59,7 +59,7 @@ type Questions = Map<LeaderReplica, Partition>;
  * Asks one other broker whether it still follows this broker's leader epochs, and keeps the
  * answers. One request runs at a time; partitions that are added meanwhile share the next one.
  */
-export class EpochWitness {
+export class LeaderEpochConfirmer {
   /** For each partition leader here: the send time of the last request in which the peer confirmed its epoch. */
   readonly confirmedMs: WeakMap<LeaderReplica, number> = new WeakMap();
   /** The partition leaders on this broker that were replaced: the peer has reported a newer leader epoch. */
@@ -68,7 +68,7 @@ export class EpochWitness {
   readonly #deps: EpochCallsDeps;
   readonly #timeoutMs: () => number;
   #channel: Channel | undefined;
-  #questions: Questions = new Map();
+  #pendingRequests: Questions = new Map();
   #lastCall: Promise<ReadonlySet<LeaderReplica>> = Promise.resolve(new Set());
   #isClosed = false;
 
@@ -80,8 +80,8 @@ export class EpochWitness {
 
   /** Asks the peer, in the next batched request, to confirm this leader's epoch. Returns all confirmed leaders. */
   ask(partition: Partition, replica: LeaderReplica): Promise<ReadonlySet<LeaderReplica>> {
-    if (this.#questions.size === 0) this.#lastCall = this.#callAfter(this.#lastCall);
-    this.#questions.set(replica, partition);
+    if (this.#pendingRequests.size === 0) this.#lastCall = this.#callAfter(this.#lastCall);
+    this.#pendingRequests.set(replica, partition);
     return this.#lastCall;
   }
 
@@ -94,11 +94,11 @@ export class EpochWitness {
     await previous;
     await nextTurn(this.#deps.timers);
     const byTopic = new Map<string, Questions>();
-    for (const [replica, partition] of this.#questions) {
+    for (const [replica, partition] of this.#pendingRequests) {
       const ofTopic: Questions = byTopic.get(partition.topicId) ?? new Map();
       byTopic.set(partition.topicId, ofTopic.set(replica, partition));
     }
-    this.#questions = new Map();
+    this.#pendingRequests = new Map();
     const asked = [...byTopic.values()].flatMap((ofTopic) => [...ofTopic.keys()]);
     const at = (indexes: readonly number[] = []): LeaderReplica[] =>
       indexes.flatMap((index) => asked[index] ?? []);

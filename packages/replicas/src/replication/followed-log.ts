@@ -11,10 +11,10 @@ import type { FollowerEffect } from '@relevo/replication/follower-replica';
 import type { LeaderPart } from '@relevo/rpc/gen/cluster/replication';
 import {
   appendFromLeader,
-  bytesOf,
-  isDamage,
-  isReadyFor,
-  makeReady,
+  totalBatchBytes,
+  isCorruptBatchError,
+  canAppendNow,
+  prepareLogForAppend,
   mayLackMarkers,
   mayLackTombstones,
 } from './leader-parts.ts';
@@ -56,7 +56,7 @@ export class FollowedLog {
   /** The last batches were damaged, and this was logged. */
   #gotDamage = false;
   /** Data from the leader that is buffered until the log can append, for example until its files are created. */
-  #held: LeaderPart[] | undefined;
+  #buffered: LeaderPart[] | undefined;
 
   constructor(partition: Partition, role: FollowerRole, link: Link) {
     this.partition = partition;
@@ -69,7 +69,7 @@ export class FollowedLog {
   detach(): void {
     this.partition.wake();
     this.handle = 0;
-    this.#held = undefined;
+    this.#buffered = undefined;
     this.role.replica.detach(this.#link.deps.clock.monotonicMs());
   }
 
@@ -86,7 +86,7 @@ export class FollowedLog {
     ) {
       if (partition.log.needsCheck) return this.#checkFiles();
       const position = { lastEpoch: partition.lastEpoch, endOffset: partition.logEndOffset };
-      this.perform(replica.prepared(position, this.#link.deps.clock.monotonicMs()));
+      this.perform(replica.onPrepared(position, this.#link.deps.clock.monotonicMs()));
     }
   }
 
@@ -95,7 +95,7 @@ export class FollowedLog {
     const { partition, role } = this;
     // Afterwards, notify the partition's current `FollowedLog`: a leader change may replace this
     // one.
-    partition.log.make().then(
+    partition.log.prepareForAppends().then(
       () => this.#link.find(partition)?.synced(),
       (error: unknown) => {
         if (!(error instanceof LogError)) throw error;
@@ -112,7 +112,7 @@ export class FollowedLog {
    */
   syncRefused(error: LogError): void {
     if (this.role.replica.phase !== 'following') return;
-    this.dropHeld();
+    this.dropBuffered();
     this.#refused(error, 'cannot sync what the leader sent');
     this.#link.retryLater(this);
   }
@@ -130,25 +130,26 @@ export class FollowedLog {
    * may first have to create its files, or to note on disk that the leader's batches are compacted
    * and so may have offset gaps.
    */
-  mustHold(part: LeaderPart): boolean {
-    if (this.#held !== undefined) {
-      this.#held.push(part);
+  bufferIfNotReady(part: LeaderPart): boolean {
+    if (this.#buffered !== undefined) {
+      this.#buffered.push(part);
       return true;
     }
     const { log } = this.partition;
-    if (part.batches.length === 0 || isReadyFor(log, part)) return false;
+    if (part.batches.length === 0 || canAppendNow(log, part)) return false;
     this.partition.wake();
     const held = [part];
-    this.#held = held;
+    this.#buffered = held;
     const { handle } = this;
-    const isCurrent = (): boolean => this.#held === held && this.#link.byHandle(handle) === this;
-    makeReady(log, held).then(
+    const isCurrent = (): boolean =>
+      this.#buffered === held && this.#link.byHandle(handle) === this;
+    prepareLogForAppend(log, held).then(
       () => {
-        if (isCurrent()) this.#takeHeld(handle, held);
+        if (isCurrent()) this.#appendBuffered(handle, held);
       },
       (error: unknown) => {
         if (!isCurrent()) return;
-        this.dropHeld();
+        this.dropBuffered();
         if (!(error instanceof LogError)) throw error;
         this.#refused(error, 'cannot prepare the log');
         this.#link.retryLater(this);
@@ -161,18 +162,18 @@ export class FollowedLog {
    * Discards the leader's data that is buffered for the partition, and returns its flow-control
    * credit to the leader.
    */
-  dropHeld(): void {
-    if (this.#held !== undefined) this.#link.outbox.giveCredit(bytesOf(this.#held));
-    this.#held = undefined;
+  dropBuffered(): void {
+    if (this.#buffered !== undefined) this.#link.outbox.giveCredit(totalBatchBytes(this.#buffered));
+    this.#buffered = undefined;
   }
 
-  #takeHeld(handle: number, held: readonly LeaderPart[]): void {
-    this.#held = undefined;
+  #appendBuffered(handle: number, held: readonly LeaderPart[]): void {
+    this.#buffered = undefined;
     for (const part of held) {
       // Skip the remaining data if handling an earlier part has ended the subscription.
       if (this.#link.byHandle(handle) === this) this.receive(part);
     }
-    this.#link.outbox.giveCredit(bytesOf(held));
+    this.#link.outbox.giveCredit(totalBatchBytes(held));
   }
 
   receive(part: LeaderPart): void {
@@ -226,7 +227,7 @@ export class FollowedLog {
       this.#gotDamage = false;
     } catch (error) {
       if (!(error instanceof LogError)) throw error;
-      if (isDamage(error)) this.#link.outbox.reportDamage(this);
+      if (isCorruptBatchError(error)) this.#link.outbox.reportDamage(this);
       // Some of the batches may have been appended and others not, so continuing would leave a gap.
       this.#refused(error, 'cannot append what the leader sent');
     }
@@ -243,7 +244,7 @@ export class FollowedLog {
     if (isFull && this.#isDiskFull) return;
     this.#isDiskFull = isFull;
     const facts = { partition: partition.name, leader: this.#link.leaderId, why: messageOf(error) };
-    if (!isDamage(error)) this.#link.deps.logger.error(what, facts);
+    if (!isCorruptBatchError(error)) this.#link.deps.logger.error(what, facts);
     // Warn of damaged batches only once, until intact ones arrive. The leader checks its own log
     // for the damage, and logs the result.
     else if (!this.#gotDamage)
@@ -251,7 +252,7 @@ export class FollowedLog {
         'the leader sent damaged records: reported this to the leader',
         facts,
       );
-    this.#gotDamage = isDamage(error);
+    this.#gotDamage = isCorruptBatchError(error);
   }
 
   /**
@@ -271,7 +272,7 @@ export class FollowedLog {
         partition.requestSync();
         return;
       case 'subscribe':
-        this.dropHeld();
+        this.dropBuffered();
         this.handle = this.#link.newHandle(this);
         this.#link.outbox.subscribe(this, effect.position);
         this.#link.retryLater(this);

@@ -1,7 +1,7 @@
 /** Collects what a follower has to tell one leader, and sends it when the event-loop turn ends. */
 import type { Clock, MessageStream } from '@relevo/base/ports';
 import type { Fullness } from '@relevo/log/files/free-space';
-import type { StatedPosition } from '@relevo/replication/divergence';
+import type { ReportedPosition } from '@relevo/replication/divergence';
 import { followerMessage, followerPosition } from '@relevo/rpc/gen/cluster/replication';
 import type {
   DamagedPart,
@@ -13,16 +13,16 @@ import type {
 import type { FollowerReads } from '../follower-reads.ts';
 import type { FollowerRole, Partition } from '../partition.ts';
 import type { ClientLatency } from '@relevo/replication/client-latency';
-import type { LogStarts } from './log-starts.ts';
-import type { LoopTurn } from '../loop-turn.ts';
+import type { FollowerLogStarts } from './log-starts.ts';
+import type { EndOfTurnQueue } from '../loop-turn.ts';
 
 /** The flow-control window: how many bytes the leader may have sent that this follower has not appended yet. */
-export const CREDIT_BYTES: number = 16 * 1024 * 1024;
+export const REPLICATION_WINDOW_BYTES: number = 16 * 1024 * 1024;
 /**
  * Flow-control credit is returned to the leader in portions of this size, or with the next
  * acknowledgement.
  */
-const CREDIT_PORTION_BYTES = CREDIT_BYTES / 8;
+const CREDIT_PORTION_BYTES = REPLICATION_WINDOW_BYTES / 8;
 /**
  * The most partition positions (subscriptions and acknowledgements) in one message to the leader.
  */
@@ -30,8 +30,8 @@ const POSITIONS_MAX = 1_000;
 
 export interface FollowerOutboxDeps {
   readonly clock: Clock;
-  readonly turn: LoopTurn;
-  readonly starts: LogStarts;
+  readonly turn: EndOfTurnQueue;
+  readonly starts: FollowerLogStarts;
   readonly latency: ClientLatency;
   readonly space: Fullness;
   readonly followerReads: FollowerReads | undefined;
@@ -50,9 +50,9 @@ export class FollowerOutbox {
    * Whether the leader has sent throttled data for a new replica here. If so, messages to it report
    * the strain: how much this broker's clients are slowed down.
    */
-  #isPaced = false;
+  #isThrottled = false;
   /** How full this broker's disk is, as last reported to the leader. */
-  #fullness: Fullness = { isDiskFull: false, isReserveUsed: false };
+  #reportedDiskFullness: Fullness = { isDiskFull: false, isReserveUsed: false };
   // Contents of the next message.
   #positions: FollowerPosition[] = [];
   readonly #toAcknowledge = new Set<Subscribed>();
@@ -68,12 +68,12 @@ export class FollowerOutbox {
 
   /** Schedules a reply if the leader's message is a keep-alive that needs one, or the disk-full state changed. */
   received(message: LeaderMessage): void {
-    this.#isPaced ||= message.pace > 0;
+    this.#isThrottled ||= message.pace > 0;
     this.#answersKeepAlive ||= message.parts.length === 0 && this.#deps.followerReads !== undefined;
-    if (this.#hasDiskNews || this.#answersKeepAlive) this.#deps.turn.atEnd(this.#flush);
+    if (this.#hasDiskStateChanged || this.#answersKeepAlive) this.#deps.turn.defer(this.#flush);
   }
 
-  subscribe({ handle, partition, role }: Subscribed, position: StatedPosition): void {
+  subscribe({ handle, partition, role }: Subscribed, position: ReportedPosition): void {
     this.#positions.push({
       handle,
       subscribe: { topicId: partition.topicId, partition: partition.number },
@@ -83,18 +83,18 @@ export class FollowerOutbox {
       hadCleanEnd: partition.state.hadCleanEnd,
       ...this.#startsOf(partition, role),
     });
-    this.#deps.turn.atEnd(this.#flush);
+    this.#deps.turn.defer(this.#flush);
   }
 
   unsubscribe({ topicId, number }: Partition): void {
     this.#unsubscribe.push({ topicId, partition: number });
-    this.#deps.turn.atEnd(this.#flush);
+    this.#deps.turn.defer(this.#flush);
   }
 
   /** Schedules a report of the log's durable end offset to the leader, for the end of this event-loop turn. */
   acknowledge(followed: Subscribed): void {
     this.#toAcknowledge.add(followed);
-    this.#deps.turn.atEnd(this.#flush);
+    this.#deps.turn.defer(this.#flush);
   }
 
   dropAcknowledgement(followed: Subscribed): void {
@@ -106,12 +106,12 @@ export class FollowerOutbox {
     const { topicId, number, logEndOffset: offset } = partition;
     const { leaderEpoch } = role.replica;
     this.#damaged.push({ partition: { topicId, partition: number }, leaderEpoch, offset });
-    this.#deps.turn.atEnd(this.#flush);
+    this.#deps.turn.defer(this.#flush);
   }
 
   giveCredit(bytes: number): void {
     this.#credit += bytes;
-    if (this.#credit >= CREDIT_PORTION_BYTES) this.#deps.turn.atEnd(this.#flush);
+    if (this.#credit >= CREDIT_PORTION_BYTES) this.#deps.turn.defer(this.#flush);
   }
 
   /** Drops unsent messages after the stream has broken. Reports of damage are kept for the next stream. */
@@ -122,10 +122,11 @@ export class FollowerOutbox {
     this.#credit = 0;
   }
 
-  get #hasDiskNews(): boolean {
+  get #hasDiskStateChanged(): boolean {
     const { isDiskFull, isReserveUsed } = this.#deps.space;
     return (
-      isDiskFull !== this.#fullness.isDiskFull || isReserveUsed !== this.#fullness.isReserveUsed
+      isDiskFull !== this.#reportedDiskFullness.isDiskFull ||
+      isReserveUsed !== this.#reportedDiskFullness.isReserveUsed
     );
   }
 
@@ -154,16 +155,19 @@ export class FollowerOutbox {
     const damaged = this.#damaged;
     const creditBytes = this.#credit;
     const isIdle = positions.length === 0 && unsubscribe.length === 0 && damaged.length === 0;
-    if (isIdle && creditBytes === 0 && !this.#hasDiskNews && !this.#answersKeepAlive) return;
+    if (isIdle && creditBytes === 0 && !this.#hasDiskStateChanged && !this.#answersKeepAlive)
+      return;
     this.#answersKeepAlive = false;
     const { isDiskFull, isReserveUsed } = this.#deps.space;
-    this.#fullness = { isDiskFull, isReserveUsed };
+    this.#reportedDiskFullness = { isDiskFull, isReserveUsed };
     this.#positions = [];
     this.#unsubscribe = [];
     this.#damaged = [];
     this.#credit = 0;
     const { clock, latency } = this.#deps;
-    const strainPercent = this.#isPaced ? Math.ceil(100 * latency.strain(clock.monotonicMs())) : 0;
+    const strainPercent = this.#isThrottled
+      ? Math.ceil(100 * latency.latencyRatio(clock.monotonicMs()))
+      : 0;
     // One message may both unsubscribe from a partition and subscribe to it again. That works
     // because the leader handles `unsubscribe` first.
     stream.send(
@@ -182,7 +186,7 @@ export class FollowerOutbox {
         followerMessage({
           positions: positions.splice(0, POSITIONS_MAX),
           strainPercent,
-          ...this.#fullness,
+          ...this.#reportedDiskFullness,
         }),
       );
     }

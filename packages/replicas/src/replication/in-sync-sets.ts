@@ -7,9 +7,13 @@ import type { RackRule } from '@relevo/base/in-sync';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { degradedBrokers } from '@relevo/controller/brokers/degradation';
-import { awaitsHandOver, conditionsOf, rulesOf } from '@relevo/controller/leaders/elections';
+import {
+  awaitsHandOver,
+  brokerConditionsOf,
+  electionRulesOf,
+} from '@relevo/controller/leaders/elections';
 import type { ClusterImage } from '@relevo/controller/image';
-import { addingOf } from '@relevo/controller/moves/moves';
+import { addingReplicasOf } from '@relevo/controller/moves/moves';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type {
@@ -24,7 +28,7 @@ import type { PartitionMetrics } from '../partition-metrics.ts';
 import type { PartitionTable } from '../partition-table.ts';
 import type { ReplicationServer } from './replication-server.ts';
 
-interface InSyncSetsDeps extends Pick<Ports, 'clock' | 'logger'> {
+interface IsrManagerDeps extends Pick<Ports, 'clock' | 'logger'> {
   readonly metrics: PartitionMetrics;
   readonly table: PartitionTable;
   readonly localId: BrokerId;
@@ -36,10 +40,10 @@ interface InSyncSetsDeps extends Pick<Ports, 'clock' | 'logger'> {
   readonly propose: (led: Partition, replica: LeaderReplica, proposal: IsrProposal) => void;
 }
 
-export class InSyncSets {
-  readonly #deps: InSyncSetsDeps;
+export class IsrManager {
+  readonly #deps: IsrManagerDeps;
 
-  constructor(deps: InSyncSetsDeps) {
+  constructor(deps: IsrManagerDeps) {
     this.#deps = deps;
   }
 
@@ -55,7 +59,7 @@ export class InSyncSets {
     const proposal = replica.proposeIsr(
       (id) => this.#brokerView(id, spares),
       nowMs,
-      partition.state.admits(nowMs),
+      partition.state.whoMayJoinIsr(nowMs),
       handsOver,
     );
     if (proposal === undefined) return;
@@ -71,9 +75,9 @@ export class InSyncSets {
     for (const partition of this.#deps.table.values()) {
       const replica = partition.leader?.replica;
       if (replica === undefined) continue;
-      for (const { after } of restarted) replica.restarted(after.id, after.epoch, nowMs);
+      for (const { after } of restarted) replica.onFollowerRestarted(after.id, after.epoch, nowMs);
       if (hasDegraded || replica.isr.length < replica.replicas.length) this.review(partition);
-      if (!replica.isAtRest) partition.wake();
+      if (!replica.isIdle) partition.wake();
     }
   }
 
@@ -93,7 +97,7 @@ export class InSyncSets {
    * Applies the controller's response to an ISR proposal, unless the leadership of `replica` has
    * ended.
    */
-  settle(
+  applyProposalResult(
     partition: Partition,
     replica: LeaderReplica,
     proposal: IsrProposal,
@@ -103,7 +107,7 @@ export class InSyncSets {
     if (role?.replica !== replica) return;
     partition.wake();
     const before = replica.isr;
-    const moved = replica.isrOutcome(proposal, outcome, this.#deps.clock.monotonicMs());
+    const moved = replica.onIsrOutcome(proposal, outcome, this.#deps.clock.monotonicMs());
     this.#noteIsr(partition, before, replica.isr);
     partition.reviewPeers();
     if (moved) partition.watermarkMoved(role);
@@ -131,9 +135,9 @@ export class InSyncSets {
     if (topic === undefined || known === undefined) return false;
     // A reassignment cannot hand over leadership until its new replicas are in sync. Check this
     // common case first, because this code runs for each progress report of a follower.
-    if (addingOf(known).some((id) => !known.isr.includes(id))) return false;
-    const rules = rulesOf(image, topic.config, this.#deps.topicDefaults);
-    return awaitsHandOver({ image: known, conditions: conditionsOf(image), rules });
+    if (addingReplicasOf(known).some((id) => !known.isr.includes(id))) return false;
+    const rules = electionRulesOf(image, topic.config, this.#deps.topicDefaults);
+    return awaitsHandOver({ image: known, conditions: brokerConditionsOf(image), rules });
   }
 
   /**

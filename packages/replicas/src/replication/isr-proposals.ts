@@ -25,8 +25,8 @@ import type {
   PartitionProposal,
 } from '@relevo/rpc/gen/cluster/controller';
 import type { Partition } from '../partition.ts';
-import type { LoopTurn } from '../loop-turn.ts';
-import type { InSyncSets } from './in-sync-sets.ts';
+import type { EndOfTurnQueue } from '../loop-turn.ts';
+import type { IsrManager } from './in-sync-sets.ts';
 
 /** The most ISR proposals in one request to the controller. */
 export const PROPOSALS_PER_REQUEST = 5_000;
@@ -34,12 +34,12 @@ export const PROPOSALS_PER_REQUEST = 5_000;
  * Delay before an ISR proposal with an unknown outcome is sent to the controller again. Usually a
  * metadata update shows the outcome sooner.
  */
-export const UNKNOWN_RETRY_MS = 250;
+export const UNKNOWN_OUTCOME_RETRY_MS = 250;
 
 export interface IsrProposalsDeps {
-  readonly inSyncSets: Pick<InSyncSets, 'settle'>;
+  readonly inSyncSets: Pick<IsrManager, 'applyProposalResult'>;
   readonly timers: Timers;
-  readonly turn: LoopTurn;
+  readonly turn: EndOfTurnQueue;
   readonly logger: Logger;
   readonly localId: BrokerId;
   readonly image: () => ClusterImage;
@@ -103,7 +103,7 @@ export class IsrProposals {
 
   #add(item: Item): void {
     this.#queue.set(item.partition, item);
-    this.#deps.turn.atEnd(this.#send);
+    this.#deps.turn.defer(this.#send);
   }
 
   readonly #send = (): void => {
@@ -182,7 +182,12 @@ export class IsrProposals {
       const settled: IsrOutcome =
         outcome === undefined ? { kind: 'unknown' } : meaningOf(outcome, item);
       if (item.kind === 'proposal') {
-        this.#deps.inSyncSets.settle(item.partition, item.replica, item.proposal, settled);
+        this.#deps.inSyncSets.applyProposalResult(
+          item.partition,
+          item.replica,
+          item.proposal,
+          settled,
+        );
       }
       if (settled.kind === 'unknown') again.push(item);
     }
@@ -190,7 +195,7 @@ export class IsrProposals {
   }
 
   #retryLater(items: readonly Item[]): void {
-    this.#deps.timers.after(UNKNOWN_RETRY_MS, () => {
+    this.#deps.timers.after(UNKNOWN_OUTCOME_RETRY_MS, () => {
       if (this.#closed) return;
       for (const item of items) {
         // Queue the ISR proposal again, unless a newer one for its partition is already queued.

@@ -11,7 +11,7 @@
 import { ArrivalWatch } from '@relevo/base/arrival-watch';
 import { assert } from '@relevo/base/assert';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
-import { stretched } from '@relevo/base/local-health';
+import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import { RpcError } from '@relevo/base/ports';
 import type {
@@ -28,12 +28,12 @@ import {
   followerMessage,
 } from '@relevo/rpc/gen/cluster/replication';
 import type { FollowerMessage, LeaderMessage } from '@relevo/rpc/gen/cluster/replication';
-import { bytesOf } from './leader-parts.ts';
+import { totalBatchBytes } from './leader-parts.ts';
 import type { FollowerRole, Partition } from '../partition.ts';
-import { SILENCE_MAX_MS } from './replication-session.ts';
+import { STREAM_IDLE_TIMEOUT_MS } from './replication-session.ts';
 import { FollowedLog } from './followed-log.ts';
 import type { FollowedLogDeps } from './followed-log.ts';
-import { CREDIT_BYTES, FollowerOutbox } from './follower-outbox.ts';
+import { REPLICATION_WINDOW_BYTES, FollowerOutbox } from './follower-outbox.ts';
 
 /** After connecting to a leader, this many partitions are subscribed per event-loop turn. Each may need I/O. */
 const ATTACHED_PER_TURN = 500;
@@ -76,7 +76,7 @@ export class LeaderLink {
   #stream: MessageStream<FollowerMessage> | undefined;
   #nextHandle = 1;
   #attempts = 0;
-  #redial: TimerHandle | undefined;
+  #reconnectTimer: TimerHandle | undefined;
   #watch: TimerHandle | undefined;
   #retry: TimerHandle | undefined;
   #retryMs = Infinity;
@@ -115,7 +115,7 @@ export class LeaderLink {
     const followed = new FollowedLog(partition, role, this);
     this.#followed.set(partition, followed);
     if (this.#stream !== undefined) followed.perform(role.replica.attach());
-    else if (this.#redial === undefined) this.#dial();
+    else if (this.#reconnectTimer === undefined) this.#connect();
   }
 
   /** Stops replicating the partition, because it has another leader, or its log is gone. */
@@ -153,7 +153,7 @@ export class LeaderLink {
     this.#unanswered.delete(followed);
     this.outbox.dropAcknowledgement(followed);
     this.#byHandle.delete(followed.handle);
-    followed.dropHeld();
+    followed.dropBuffered();
     return followed;
   }
 
@@ -167,7 +167,7 @@ export class LeaderLink {
     for (const followed of this.#unanswered) {
       const { replica } = followed.role;
       const dueMs = replica.deadlineMs + (replica.phase === 'subscribing' ? graceMs : 0);
-      if (nowMs >= dueMs) followed.perform(replica.deadline(nowMs));
+      if (nowMs >= dueMs) followed.perform(replica.onDeadline(nowMs));
       if (replica.deadlineMs === Infinity) this.#unanswered.delete(followed);
       nextMs = Math.min(nextMs, replica.deadlineMs);
     }
@@ -192,15 +192,15 @@ export class LeaderLink {
   close(): void {
     this.#closed = true;
     this.#down();
-    this.#redial?.cancel();
+    this.#reconnectTimer?.cancel();
     this.#channel?.close();
     this.#followed.clear();
   }
 
   // ----------------------------------------------------------------------------------- stream
 
-  #dial(): void {
-    this.#redial = undefined;
+  #connect(): void {
+    this.#reconnectTimer = undefined;
     if (this.#closed || this.#followed.size === 0) return;
     this.#channel ??= this.deps.transport.dial(this.address);
     const stream: MessageStream<FollowerMessage> = this.#channel.open(methods.replicate, {
@@ -219,16 +219,16 @@ export class LeaderLink {
     stream.send(
       followerMessage({
         hello: { clusterId, brokerId: localId, brokerEpoch, leaderId },
-        creditBytes: CREDIT_BYTES,
+        creditBytes: REPLICATION_WINDOW_BYTES,
       }),
     );
     this.#lastMessageMs = this.deps.clock.monotonicMs();
-    this.#watchSilence();
-    this.#attachSome(stream, this.#followed.values());
+    this.#checkIdleTimeout();
+    this.#subscribeSlice(stream, this.#followed.values());
   }
 
   /** Subscribes to the partitions in `rest`, yielding to the event loop at times. Stops if `stream` breaks. */
-  #attachSome(
+  #subscribeSlice(
     stream: MessageStream<FollowerMessage>,
     rest: Iterator<FollowedLog, undefined>,
   ): void {
@@ -239,7 +239,7 @@ export class LeaderLink {
       const { replica } = followed.role;
       if (replica.phase === 'detached') followed.perform(replica.attach());
     }
-    this.deps.timers.soon(() => this.#attachSome(stream, rest));
+    this.deps.timers.soon(() => this.#subscribeSlice(stream, rest));
   }
 
   #broken(error: RpcError | undefined): void {
@@ -253,7 +253,7 @@ export class LeaderLink {
       logger.info('replication stream broke', { leader: this.leaderId, why });
     }
     this.#attempts += 1;
-    this.#redial = timers.after(waitMs, () => this.#dial());
+    this.#reconnectTimer = timers.after(waitMs, () => this.#connect());
   }
 
   #down(): void {
@@ -266,16 +266,17 @@ export class LeaderLink {
     for (const followed of this.#followed.values()) followed.detach();
   }
 
-  #watchSilence(): void {
-    this.#watch = this.deps.timers.after(SILENCE_MAX_MS, () => {
+  #checkIdleTimeout(): void {
+    this.#watch = this.deps.timers.after(STREAM_IDLE_TIMEOUT_MS, () => {
       const { clock } = this.deps;
       const isHeard =
-        clock.monotonicMs() - this.#lastMessageMs < stretched(this.deps, SILENCE_MAX_MS);
-      if (isHeard || this.#arrival.isMoving(this.#stream)) {
-        this.#watchSilence();
+        clock.monotonicMs() - this.#lastMessageMs <
+        stretchedTimeoutMs(this.deps, STREAM_IDLE_TIMEOUT_MS);
+      if (isHeard || this.#arrival.isReceiving(this.#stream)) {
+        this.#checkIdleTimeout();
         return;
       }
-      const message = `no message from broker ${this.leaderId} for ${SILENCE_MAX_MS} ms`;
+      const message = `no message from broker ${this.leaderId} for ${STREAM_IDLE_TIMEOUT_MS} ms`;
       const error = new RpcError('UNAVAILABLE', message);
       this.#stream?.cancel(error);
       if (this.#stream !== undefined) this.#broken(error);
@@ -290,8 +291,8 @@ export class LeaderLink {
     else if (message.parts.length > 0) this.leaderWallMs ??= Infinity;
     this.outbox.received(message);
     if (message.pace > 0) {
-      this.deps.metrics.moveBytesIn.add(bytesOf(message.parts));
-      this.deps.latency.copying(message.pace, this.#lastMessageMs);
+      this.deps.metrics.moveBytesIn.add(totalBatchBytes(message.parts));
+      this.deps.latency.noteCopying(message.pace, this.#lastMessageMs);
     }
     for (const { topicId, partition } of message.awaited) this.deps.prioritize(topicId, partition);
     let bytes = 0;
@@ -300,7 +301,7 @@ export class LeaderLink {
       bytes += part.batches.length;
       const followed = this.#byHandle.get(part.handle);
       if (followed === undefined) continue;
-      if (followed.mustHold(part)) heldBytes += part.batches.length;
+      if (followed.bufferIfNotReady(part)) heldBytes += part.batches.length;
       else followed.receive(part);
     }
     if (bytes === 0) return;

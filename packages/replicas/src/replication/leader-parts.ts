@@ -6,9 +6,9 @@ import { baseOffsetAt, nextOffsetAt } from '@relevo/record/batch-header';
 import type { LeaderPart } from '@relevo/rpc/gen/cluster/replication';
 
 /**
- * Whether the log can append this part of a leader's message now. If not, call `makeReady` first.
+ * Whether the log can append this part of a leader's message now. If not, call `prepareLogForAppend` first.
  */
-export const isReadyFor = (log: PartitionLog, part: LeaderPart): boolean =>
+export const canAppendNow = (log: PartitionLog, part: LeaderPart): boolean =>
   log.acceptsNow(part.batches.length) &&
   (part.gapsBelow === 0 ||
     (part.gapsBelow <= log.compaction.tombstonesRemovedBelow &&
@@ -30,8 +30,11 @@ export const mayLackTombstones = (log: PartitionLog, part: LeaderPart): boolean 
  * Prepares a follower's log to append the leader's data in `parts`: creates or checks its files,
  * and permits the offset gaps that the leader's compaction has left. `parts` may grow meanwhile.
  */
-export async function makeReady(log: PartitionLog, parts: readonly LeaderPart[]): Promise<void> {
-  await log.make('urgent');
+export async function prepareLogForAppend(
+  log: PartitionLog,
+  parts: readonly LeaderPart[],
+): Promise<void> {
+  await log.prepareForAppends('urgent');
   for (const { gapsBelow, markersRemovedBelow } of parts) {
     if (gapsBelow > 0) await log.allowGapsBelow(gapsBelow as Offset, markersRemovedBelow as Offset);
   }
@@ -59,8 +62,8 @@ export function appendFromLeader(
  * Whether an append error means that the leader's batches arrived damaged. The CRC does not cover a
  * batch's leader epoch and base offset, so damage there shows as a mismatch with the local log.
  */
-export const isDamage = ({ kind }: LogError): boolean =>
+export const isCorruptBatchError = ({ kind }: LogError): boolean =>
   kind === 'badBatch' || kind === 'oldLeaderEpoch' || kind === 'notNext';
 
-export const bytesOf = (parts: readonly LeaderPart[]): number =>
+export const totalBatchBytes = (parts: readonly LeaderPart[]): number =>
   parts.reduce((sum, { batches }) => sum + batches.length, 0);

@@ -8,15 +8,15 @@ import type { Logger } from '@relevo/base/ports';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { Partition } from '../partition.ts';
 
-export interface LogStartsDeps {
+export interface FollowerLogStartsDeps {
   readonly directory: Pick<LogDirectory, 'savedStart' | 'saveStart'>;
   readonly logger: Logger;
 }
 
-export class LogStarts {
-  readonly #deps: LogStartsDeps;
+export class FollowerLogStarts {
+  readonly #deps: FollowerLogStartsDeps;
 
-  constructor(deps: LogStartsDeps) {
+  constructor(deps: FollowerLogStartsDeps) {
     this.#deps = deps;
   }
 

@@ -4,13 +4,13 @@
  */
 import type { BrokerId } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
-import type { Obstacle } from '@relevo/controller/brokers/cluster-load';
+import type { CopyObstacle } from '@relevo/controller/brokers/cluster-load';
 import { copiesLedBy } from '@relevo/controller/moves/copy-limits';
-import type { LedCopies, ThrottleOf } from '@relevo/controller/moves/copy-limits';
+import type { LeaderCopies, ThrottleOf } from '@relevo/controller/moves/copy-limits';
 import type { ClusterImage } from '@relevo/controller/image';
-import { Budget } from '@relevo/replication/copy-pace';
+import { ByteTokenBucket } from '@relevo/replication/copy-pace';
 import type { CopyProgress } from '@relevo/rpc/gen/cluster/load';
-import { bytesFrom } from '../log-sizes.ts';
+import { estimateBytesFrom } from '../log-sizes.ts';
 import type { Partition } from '../partition.ts';
 import type { PartitionTable } from '../partition-table.ts';
 
@@ -41,7 +41,9 @@ export interface NewReplicasDeps {
   readonly sentTo: (target: BrokerId, partition: Partition) => number | undefined;
 }
 
-type Copy = Omit<LedCopies['copies'][number], 'limits'> & { readonly limits: readonly Budget[] };
+type Copy = Omit<LeaderCopies['copies'][number], 'limits'> & {
+  readonly limits: readonly ByteTokenBucket[];
+};
 
 interface Seen {
   readonly firstMs: number;
@@ -58,7 +60,7 @@ export class NewReplicas {
   readonly #deps: NewReplicasDeps;
   #image: ClusterImage | undefined;
   #copies = new Map<string, Copy>();
-  #budgets = new Map<string, Budget>();
+  #budgets = new Map<string, ByteTokenBucket>();
   #seen = new Map<string, Seen>();
 
   constructor(deps: NewReplicasDeps) {
@@ -69,7 +71,10 @@ export class NewReplicas {
    * Returns the throttles for copying the partition to this follower. Undefined unless the follower
    * is a new replica that is still being filled.
    */
-  limitsOf({ topicId, number }: Partition, follower: BrokerId): readonly Budget[] | undefined {
+  limitsOf(
+    { topicId, number }: Partition,
+    follower: BrokerId,
+  ): readonly ByteTokenBucket[] | undefined {
     return this.#current().get(keyOf(topicId, number, follower))?.limits;
   }
 
@@ -85,8 +90,8 @@ export class NewReplicas {
       const before = earlier.get(key);
       const end = partition.leader.replica.followerEnd(target) ?? before?.end ?? 0;
       const sent = sentTo(target, partition);
-      const isActive = end !== before?.end || (sent === end && !partition.isDamagedInPart);
-      const remainingBytes = bytesFrom(partition, end);
+      const isActive = end !== before?.end || (sent === end && !partition.isPartlyDamaged);
+      const remainingBytes = estimateBytesFrom(partition, end);
       const seen = {
         atMs,
         end,
@@ -115,7 +120,7 @@ export class NewReplicas {
     this.#copies = new Map();
     for (const copy of copies) {
       const limits = copy.limits.map((key) => {
-        const budget = this.#budgets.get(key) ?? earlier.get(key) ?? new Budget(0);
+        const budget = this.#budgets.get(key) ?? earlier.get(key) ?? new ByteTokenBucket(0);
         budget.bytesPerSecond = shares.get(key) ?? 0;
         this.#budgets.set(key, budget);
         return budget;
@@ -138,11 +143,11 @@ function rateAfter(before: Seen, remainingBytes: number, atMs: number): number {
 function obstacleOf(
   seen: Seen,
   partition: Partition,
-  limits: readonly Budget[],
+  limits: readonly ByteTokenBucket[],
   isSubscribed: boolean,
-): Obstacle | undefined {
+): CopyObstacle | undefined {
   if (seen.atMs - seen.activeMs >= SILENCE_MAX_MS) {
-    if (partition.isDamagedInPart) return 'damaged';
+    if (partition.isPartlyDamaged) return 'damaged';
     return isSubscribed ? 'unconfirmed' : 'unconnected';
   }
   if (isSubscribed && limits.some(({ bytesPerSecond }) => bytesPerSecond === 0)) return 'paused';

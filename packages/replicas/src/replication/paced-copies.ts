@@ -1,6 +1,6 @@
 /**
  * Throttles the data that this leader sends to one broker for replicas that reassignments add
- * there. These replicas take turns, one log read at a time, at the rate that `CopyPace` computes.
+ * there. These replicas take turns, one log read at a time, at the rate that `CopyThrottle` computes.
  *
  * A replica is throttled only while it lacks committed records. Such a replica cannot be in the
  * ISR, so the throttle never delays an acknowledgement to a producer.
@@ -8,10 +8,10 @@
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import type { Clock, TimerHandle, Timers } from '@relevo/base/ports';
 import type { ClientLatency } from '@relevo/replication/client-latency';
-import { CopyPace, GRANT_INTERVAL_MS, PIECE_BYTES_MIN } from '@relevo/replication/copy-pace';
-import type { Budget, Grant } from '@relevo/replication/copy-pace';
+import { CopyThrottle, GRANT_INTERVAL_MS, CHUNK_BYTES_MIN } from '@relevo/replication/copy-pace';
+import type { ByteTokenBucket, CopyGrant } from '@relevo/replication/copy-pace';
 import type { LeaderRole } from '../leader-role.ts';
-import type { LoopTurn } from '../loop-turn.ts';
+import type { EndOfTurnQueue } from '../loop-turn.ts';
 import type { Partition } from '../partition.ts';
 import type { PartitionMetrics } from '../partition-metrics.ts';
 
@@ -27,27 +27,30 @@ const UNSYNCED_BYTES_MAX = 8 * 2 ** 20;
  */
 const GIVE_WAY = 2;
 
-export interface PacedCopiesDeps {
+export interface ReassignmentThrottleDeps {
   readonly clock: Clock;
   readonly timers: Timers;
-  readonly turn: LoopTurn;
+  readonly turn: EndOfTurnQueue;
   readonly metrics: PartitionMetrics;
   readonly latency: ClientLatency;
   /**
    * Returns the throttles of a new replica, or undefined for any other follower. See `NewReplicas`.
    */
-  readonly limitsOf: (partition: Partition, follower: BrokerId) => readonly Budget[] | undefined;
+  readonly limitsOf: (
+    partition: Partition,
+    follower: BrokerId,
+  ) => readonly ByteTokenBucket[] | undefined;
 }
 
 /** The state of replicating one partition to a follower, as far as the reassignment throttle needs it. */
-export interface PacedCopy {
+export interface ThrottledCopy {
   readonly partition: Partition;
   readonly role: LeaderRole;
   readonly sent: Offset;
   readonly hasEnded: boolean;
   /**
    * How many bytes may be sent to this new replica on top of its throttle. Each append by a
-   * producer adds its size, so that the throttle applies only to the backlog; see `CopyPace`.
+   * producer adds its size, so that the throttle applies only to the backlog; see `CopyThrottle`.
    */
   earnedBytes: number;
   /**
@@ -57,31 +60,31 @@ export interface PacedCopy {
   pieceBytes: number | undefined;
 }
 
-export class PacedCopies<Copy extends PacedCopy> {
+export class ReassignmentThrottle<Copy extends ThrottledCopy> {
   /** A measure of client latency on the receiving broker, as last reported. Above 1, reassignments slow down. */
   targetStrain = 0;
   readonly #target: BrokerId;
-  readonly #deps: PacedCopiesDeps;
+  readonly #deps: ReassignmentThrottleDeps;
   readonly #release: (copy: Copy) => void;
-  readonly #pace = new CopyPace();
+  readonly #pace = new CopyThrottle();
   readonly #waiting = new Set<Copy>();
   /**
    * The throttled log read that is running for a new replica. Only one runs at a time, because the
    * bytes to charge to the throttle are known only afterwards.
    */
-  #granted: { readonly copy: Copy; readonly grant: Grant } | undefined;
+  #granted: { readonly copy: Copy; readonly grant: CopyGrant } | undefined;
   #unsynced: { readonly copy: Copy; readonly end: Offset; readonly bytes: number }[] = [];
   /**
    * A new replica may exceed its throttle by as many bytes as producers append. To keep that
    * allowance when its copy has to restart, this stores how many of the leader's appended bytes it
    * has already used.
    */
-  readonly #madeUpFor = new WeakMap<LeaderRole, number>();
-  #givesWayUntilMs = -Infinity;
+  readonly #creditedBytes = new WeakMap<LeaderRole, number>();
+  #yieldsUntilMs = -Infinity;
   #timer: TimerHandle | undefined;
 
   /** `release` is called when the next piece of the log may be read for a follower. */
-  constructor(target: BrokerId, deps: PacedCopiesDeps, release: (copy: Copy) => void) {
+  constructor(target: BrokerId, deps: ReassignmentThrottleDeps, release: (copy: Copy) => void) {
     this.#target = target;
     this.#deps = deps;
     this.#release = release;
@@ -94,16 +97,16 @@ export class PacedCopies<Copy extends PacedCopy> {
   add(copy: Copy): void {
     const { clock, turn, limitsOf } = this.#deps;
     const { appendedBytes } = copy.role;
-    const madeUpFor = this.#madeUpFor.get(copy.role) ?? appendedBytes;
-    this.#madeUpFor.delete(copy.role);
+    const madeUpFor = this.#creditedBytes.get(copy.role) ?? appendedBytes;
+    this.#creditedBytes.delete(copy.role);
     const lacksCommitted = copy.sent < copy.partition.highWatermark;
     if (lacksCommitted && limitsOf(copy.partition, this.#target) !== undefined) {
       this.#waiting.add(copy);
-      this.earned(copy, appendedBytes - madeUpFor);
-      turn.atEnd(this.#grant);
+      this.creditProducedBytes(copy, appendedBytes - madeUpFor);
+      turn.defer(this.#grant);
       return;
     }
-    if (lacksCommitted) this.#givesWayUntilMs = clock.monotonicMs() + 10 * GRANT_INTERVAL_MS;
+    if (lacksCommitted) this.#yieldsUntilMs = clock.monotonicMs() + 10 * GRANT_INTERVAL_MS;
     copy.earnedBytes = 0;
     this.#let(copy, undefined);
   }
@@ -113,9 +116,9 @@ export class PacedCopies<Copy extends PacedCopy> {
    * producers. Call it when a batch of that size was appended and could not be pushed to the
    * follower.
    */
-  earned(copy: Copy, bytes: number): void {
+  creditProducedBytes(copy: Copy, bytes: number): void {
     copy.earnedBytes += bytes;
-    if (copy.earnedBytes >= PIECE_BYTES_MIN && this.#waiting.has(copy))
+    if (copy.earnedBytes >= CHUNK_BYTES_MIN && this.#waiting.has(copy))
       this.#let(copy, copy.earnedBytes);
   }
 
@@ -124,15 +127,15 @@ export class PacedCopies<Copy extends PacedCopy> {
    * records that it needs next. This saves `earnedBytes`, its unused allowance for exceeding the
    * throttle. Otherwise retention could overtake a tightly throttled replica again and again.
    */
-  overtaken({ role, earnedBytes }: Copy): void {
-    this.#madeUpFor.set(role, role.appendedBytes - earnedBytes);
+  onOvertakenByRetention({ role, earnedBytes }: Copy): void {
+    this.#creditedBytes.set(role, role.appendedBytes - earnedBytes);
   }
 
   /**
    * Charges the throttles for `bytes` that were read from the log for a new replica. Returns the
    * copy rate to tell the target broker, in bytes per second, or 0 if the read was not throttled.
    */
-  took(copy: Copy, bytes: number): number {
+  chargeBytes(copy: Copy, bytes: number): number {
     if (copy.pieceBytes === undefined) return 0;
     const { clock, latency, metrics, turn } = this.#deps;
     metrics.moveBytesOut.add(bytes);
@@ -146,8 +149,8 @@ export class PacedCopies<Copy extends PacedCopy> {
     copy.earnedBytes -= bytes - backlog;
     for (const budget of grant.budgets) budget.spend(backlog);
     this.#unsynced.push({ copy, end: copy.sent, bytes: backlog });
-    latency.copying(grant.bytesPerSecond, clock.monotonicMs());
-    turn.atEnd(this.#grant);
+    latency.noteCopying(grant.bytesPerSecond, clock.monotonicMs());
+    turn.defer(this.#grant);
     return Math.ceil(grant.bytesPerSecond);
   }
 
@@ -170,8 +173,8 @@ export class PacedCopies<Copy extends PacedCopy> {
       this.#grant();
     });
     const nowMs = clock.monotonicMs();
-    const others = nowMs < this.#givesWayUntilMs ? GIVE_WAY : 0;
-    const strain = Math.max(latency.strain(nowMs), this.targetStrain, others);
+    const others = nowMs < this.#yieldsUntilMs ? GIVE_WAY : 0;
+    const strain = Math.max(latency.latencyRatio(nowMs), this.targetStrain, others);
     this.#pace.adjust(strain, nowMs, clock.wallMs());
     if (this.#granted?.copy.hasEnded === false || !this.#hasRoom()) return;
     for (const copy of this.#waiting) {

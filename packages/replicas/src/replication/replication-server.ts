@@ -9,14 +9,14 @@
 import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId, LeaderEpoch, Offset } from '@relevo/base/ids';
-import { checkSpeaksFor } from '@relevo/base/node-caller';
+import { checkCallerIsNode } from '@relevo/base/node-caller';
 import { RpcError, route } from '@relevo/base/ports';
 import type { Logger, MessageStream, CallContext, Route, StreamEvents } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { storedPartition } from '@relevo/controller/metadata/partition-image';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { Fullness } from '@relevo/log/files/free-space';
-import { judgeFollower } from '@relevo/replication/divergence';
+import { checkFollowerDivergence } from '@relevo/replication/divergence';
 import { ReplicationService as methods, leaderMessage } from '@relevo/rpc/gen/cluster/replication';
 import type {
   DamagedPart,
@@ -27,11 +27,11 @@ import type {
 } from '@relevo/rpc/gen/cluster/replication';
 import type { DamageChecks } from '../integrity/damage-checks.ts';
 import type { LeaderRole } from '../leader-role.ts';
-import type { Repairs } from '../integrity/repairs.ts';
+import type { LogRepairs } from '../integrity/repairs.ts';
 import type { Partition } from '../partition.ts';
 import type { RecordDeletions } from '../cleanup/record-deletions.ts';
 import type { PartitionTable } from '../partition-table.ts';
-import type { PacedCopiesDeps } from './paced-copies.ts';
+import type { ReassignmentThrottleDeps } from './paced-copies.ts';
 import { ReplicationSession } from './replication-session.ts';
 
 /**
@@ -39,9 +39,9 @@ import { ReplicationSession } from './replication-session.ts';
  * epoch. More are refused. After a restart of all brokers, one of them may lead every partition, and
  * all followers wait for its logs to open.
  */
-export const PARKED_MAX = 1_000_000;
+export const PENDING_SUBSCRIPTIONS_MAX = 1_000_000;
 
-export interface ReplicationServerDeps extends PacedCopiesDeps {
+export interface ReplicationServerDeps extends ReassignmentThrottleDeps {
   readonly logger: Logger;
   readonly table: PartitionTable;
   readonly directory: Pick<LogDirectory, 'noteOffline'>;
@@ -50,7 +50,7 @@ export interface ReplicationServerDeps extends PacedCopiesDeps {
   readonly image: () => ClusterImage;
   readonly brokerEpoch: () => BrokerEpoch;
   readonly reviewIsr: (partition: Partition) => void;
-  readonly repairs: Pick<Repairs, 'cannotCopy'>;
+  readonly repairs: Pick<LogRepairs, 'cannotCopy'>;
   readonly checks: DamageChecks;
   readonly deletions: RecordDeletions;
 }
@@ -68,8 +68,8 @@ export class ReplicationServer {
    * Followers' subscriptions that wait for this broker's metadata to catch up with their leader
    * epoch, by topic id and partition.
    */
-  readonly #parked = new Map<string, Parked[]>();
-  #parkedCount = 0;
+  readonly #pendingSubscriptions = new Map<string, Parked[]>();
+  #pendingCount = 0;
   #closed = false;
 
   constructor(deps: ReplicationServerDeps) {
@@ -124,10 +124,10 @@ export class ReplicationServer {
    */
   roleChanged(partition: Partition): void {
     const key = keyOf(partition.topicId, partition.number);
-    const parked = this.#parked.get(key);
+    const parked = this.#pendingSubscriptions.get(key);
     if (parked === undefined) return;
-    this.#parked.delete(key);
-    this.#parkedCount -= parked.length;
+    this.#pendingSubscriptions.delete(key);
+    this.#pendingCount -= parked.length;
     for (const { session, position } of parked) {
       if (this.#sessions.get(session.brokerId) === session) this.#subscribe(session, position);
     }
@@ -137,7 +137,7 @@ export class ReplicationServer {
     this.#closed = true;
     for (const session of this.#sessions.values()) session.close();
     this.#sessions.clear();
-    this.#parked.clear();
+    this.#pendingSubscriptions.clear();
   }
 
   // ---------------------------------------------------------------------------------- streams
@@ -147,7 +147,7 @@ export class ReplicationServer {
     return {
       onMessage: (message) => {
         if (message.hello !== undefined && session === undefined) {
-          checkSpeaksFor(caller, message.hello.brokerId);
+          checkCallerIsNode(caller, message.hello.brokerId);
           session = this.#openSession(message.hello, stream);
           if (session === undefined) return;
         }
@@ -227,11 +227,11 @@ export class ReplicationServer {
   #lost(session: ReplicationSession): void {
     session.close();
     if (this.#sessions.get(session.brokerId) === session) this.#sessions.delete(session.brokerId);
-    for (const [key, parked] of this.#parked) {
+    for (const [key, parked] of this.#pendingSubscriptions) {
       const kept = parked.filter((each) => each.session !== session);
-      this.#parkedCount -= parked.length - kept.length;
-      if (kept.length > 0) this.#parked.set(key, kept);
-      else this.#parked.delete(key);
+      this.#pendingCount -= parked.length - kept.length;
+      if (kept.length > 0) this.#pendingSubscriptions.set(key, kept);
+      else this.#pendingSubscriptions.delete(key);
     }
   }
 
@@ -239,7 +239,7 @@ export class ReplicationServer {
 
   #receive(session: ReplicationSession, message: FollowerMessage): void {
     if (this.#sessions.get(session.brokerId) !== session) return;
-    session.heardMs = this.#deps.clock.monotonicMs();
+    session.lastMessageMs = this.#deps.clock.monotonicMs();
     const problem = message.positions.map(checkPosition).find((each) => each !== undefined);
     if (problem !== undefined) {
       session.cancel(problem);
@@ -341,7 +341,7 @@ export class ReplicationServer {
     }
     const isAboutToLead = role === undefined && known?.leader === this.#deps.localId;
     if (leaderEpoch > current || (leaderEpoch === current && isAboutToLead)) {
-      this.#park(session, position);
+      this.#deferSubscription(session, position);
       return;
     }
     if (partition === undefined || role === undefined) {
@@ -385,7 +385,7 @@ export class ReplicationServer {
       return;
     }
     const isPeer = role.replica.peers.includes(session.brokerId);
-    const verdict = judgeFollower(partition, stated, isPeer);
+    const verdict = checkFollowerDivergence(partition, stated, isPeer);
     switch (verdict.kind) {
       case 'outOfRange':
         session.restartFollower(handle, leaderEpoch, partition);
@@ -405,20 +405,21 @@ export class ReplicationServer {
     }
   }
 
-  #park(session: ReplicationSession, position: FollowerPosition): void {
+  #deferSubscription(session: ReplicationSession, position: FollowerPosition): void {
     const { handle, leaderEpoch, subscribe } = position;
     if (subscribe === undefined) return;
     const key = keyOf(subscribe.topicId, subscribe.partition);
     // A later subscription of the same follower replaces an earlier one.
-    const others = this.#parked.get(key)?.filter((each) => each.session !== session) ?? [];
-    this.#parkedCount += others.length + 1 - (this.#parked.get(key)?.length ?? 0);
-    if (this.#parkedCount > PARKED_MAX) {
-      this.#parkedCount -= 1;
-      this.#parked.set(key, others);
+    const others =
+      this.#pendingSubscriptions.get(key)?.filter((each) => each.session !== session) ?? [];
+    this.#pendingCount += others.length + 1 - (this.#pendingSubscriptions.get(key)?.length ?? 0);
+    if (this.#pendingCount > PENDING_SUBSCRIPTIONS_MAX) {
+      this.#pendingCount -= 1;
+      this.#pendingSubscriptions.set(key, others);
       session.refuse(handle, leaderEpoch, 'UNKNOWN_LEADER_EPOCH');
       return;
     }
-    this.#parked.set(key, [...others, { session, position }]);
+    this.#pendingSubscriptions.set(key, [...others, { session, position }]);
   }
 
   #unsubscribe(session: ReplicationSession, topicId: string, number: number): void {

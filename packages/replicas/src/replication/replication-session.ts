@@ -6,7 +6,7 @@
  * there, it is sent from memory at the end of the event-loop turn. Otherwise the partition is
  * *behind*: it waits in a queue and is read from the log piece by piece, taking turns with others.
  * The follower's flow-control credit and the transport's back-pressure limit what is sent. Replicas
- * that a reassignment adds are also throttled, by `PacedCopies`.
+ * that a reassignment adds are also throttled, by `ReassignmentThrottle`.
  *
  * The high watermark and log start offset are sent along with batches. If there is no batch to
  * send, a follower that serves clients gets them at once. Other followers get them a little later,
@@ -25,14 +25,14 @@ import type {
   LeaderPart,
 } from '@relevo/rpc/gen/cluster/replication';
 import { nextOffsetAt, sizeInBytesAt } from '@relevo/record/batch-header';
-import type { LeaderRole, Subscriber } from '../leader-role.ts';
+import type { LeaderRole, FollowerSubscriber } from '../leader-role.ts';
 import type { Partition } from '../partition.ts';
-import { PacedCopies } from './paced-copies.ts';
-import type { PacedCopiesDeps, PacedCopy } from './paced-copies.ts';
-import type { Repairs } from '../integrity/repairs.ts';
+import { ReassignmentThrottle } from './paced-copies.ts';
+import type { ReassignmentThrottleDeps, ThrottledCopy } from './paced-copies.ts';
+import type { LogRepairs } from '../integrity/repairs.ts';
 
 /** Target size of a message; a single larger batch is sent alone. */
-export const MESSAGE_BYTES_AIM: number = 1024 * 1024;
+export const MESSAGE_TARGET_BYTES: number = 1024 * 1024;
 /** Bytes read from the log at a time for a follower that is behind. */
 export const CATCH_UP_BYTES: number = 1024 * 1024;
 /** Upper limit of a follower's flow-control credit, in bytes. */
@@ -56,19 +56,19 @@ const ALIVE_INTERVAL_MS = 1_000;
  * After a replication stream is silent for this long, the follower connects again, and the leader
  * redirects no more clients to it.
  */
-export const SILENCE_MAX_MS: number = 3 * ALIVE_INTERVAL_MS;
+export const STREAM_IDLE_TIMEOUT_MS: number = 3 * ALIVE_INTERVAL_MS;
 
 const NOTHING: Uint8Array = new Uint8Array(0);
 const NO_GAPS = 0;
 const NO_AGES: LeaderPart['ages'] = [];
 
-export interface SessionDeps extends PacedCopiesDeps {
-  readonly repairs: Pick<Repairs, 'cannotCopy'>;
+export interface ReplicationSessionDeps extends ReassignmentThrottleDeps {
+  readonly repairs: Pick<LogRepairs, 'cannotCopy'>;
   readonly stream: MessageStream<LeaderMessage>;
 }
 
 /** A follower's subscription to one partition, on its replication stream from this leader. */
-export class Subscription implements Subscriber, PacedCopy {
+export class FollowerSubscription implements FollowerSubscriber, ThrottledCopy {
   readonly session: ReplicationSession;
   readonly handle: number;
   readonly partition: Partition;
@@ -110,7 +110,7 @@ export class Subscription implements Subscriber, PacedCopy {
       this.sent = nextOffset;
       this.session.push(this, batch);
     } else {
-      this.session.copies.earned(this, batch.length);
+      this.session.copies.creditProducedBytes(this, batch.length);
       this.session.behind(this);
     }
   }
@@ -129,15 +129,15 @@ export class Subscription implements Subscriber, PacedCopy {
 export class ReplicationSession {
   readonly brokerId: BrokerId;
   readonly brokerEpoch: BrokerEpoch;
-  readonly copies: PacedCopies<Subscription>;
+  readonly copies: ReassignmentThrottle<FollowerSubscription>;
   /** Whether the follower's disk is full, as it has last reported. See `Fullness`. */
   isDiskFull = false;
   isReserveUsed = false;
   /** The follower's last message arrived at this time. */
-  heardMs = 0;
-  readonly #deps: SessionDeps;
-  readonly #subscriptions = new Map<number, Subscription>();
-  readonly #byPartition = new Map<Partition, Subscription>();
+  lastMessageMs = 0;
+  readonly #deps: ReplicationSessionDeps;
+  readonly #subscriptions = new Map<number, FollowerSubscription>();
+  readonly #byPartition = new Map<Partition, FollowerSubscription>();
   /** The partitions whose logs the follower will be asked to open first, because clients are waiting for them. */
   readonly #awaited = new Set<Partition>();
   #credit = 0;
@@ -151,29 +151,29 @@ export class ReplicationSession {
    * the follower. It is 0 if that message carries no throttled batches.
    */
   #pace = 0;
-  readonly #behind: Subscription[] = [];
+  readonly #behind: FollowerSubscription[] = [];
   #reads = 0;
-  readonly #watermarks = new Set<Subscription>();
+  readonly #watermarks = new Set<FollowerSubscription>();
   #watermarkTimer: TimerHandle | undefined;
   /** How often a high watermark or log start has moved since `#watermarkTimer` was set. */
   #watermarkMoves = 0;
   #watermarksNotBeforeMs = 0;
-  #hasToldTime = false;
-  #sentSinceAlive = false;
-  #aliveTimer: TimerHandle | undefined;
+  #hasSentTime = false;
+  #sentSinceKeepAlive = false;
+  #keepAliveTimer: TimerHandle | undefined;
 
-  constructor(brokerId: BrokerId, brokerEpoch: BrokerEpoch, deps: SessionDeps) {
+  constructor(brokerId: BrokerId, brokerEpoch: BrokerEpoch, deps: ReplicationSessionDeps) {
     this.brokerId = brokerId;
     this.brokerEpoch = brokerEpoch;
     this.#deps = deps;
-    this.copies = new PacedCopies(brokerId, deps, (subscription) => {
+    this.copies = new ReassignmentThrottle(brokerId, deps, (subscription) => {
       this.#behind.push(subscription);
-      deps.turn.atEnd(this.#readOn);
+      deps.turn.defer(this.#continueCatchUp);
     });
-    this.#alive();
+    this.#keepAlive();
   }
 
-  subscription(handle: number): Subscription | undefined {
+  subscription(handle: number): FollowerSubscription | undefined {
     return this.#subscriptions.get(handle);
   }
 
@@ -186,7 +186,7 @@ export class ReplicationSession {
 
   /** Returns the first offset that the follower serves to clients, or undefined if it serves none or is silent. */
   readableFrom(partition: Partition): number | undefined {
-    const isHeard = this.#deps.clock.monotonicMs() - this.heardMs < SILENCE_MAX_MS;
+    const isHeard = this.#deps.clock.monotonicMs() - this.lastMessageMs < STREAM_IDLE_TIMEOUT_MS;
     return isHeard ? this.#byPartition.get(partition)?.readableFrom : undefined;
   }
 
@@ -194,10 +194,10 @@ export class ReplicationSession {
    * Subscribes the follower to a partition, and starts sending it the records from offset `from`.
    * The follower's log must end there, and be a prefix of the leader's log.
    */
-  add(handle: number, partition: Partition, role: LeaderRole, from: Offset): Subscription {
+  add(handle: number, partition: Partition, role: LeaderRole, from: Offset): FollowerSubscription {
     this.drop(handle);
     this.unsubscribe(partition);
-    const subscription = new Subscription(this, handle, partition, role, from);
+    const subscription = new FollowerSubscription(this, handle, partition, role, from);
     this.#subscriptions.set(handle, subscription);
     this.#byPartition.set(partition, subscription);
     role.subscribers.add(subscription);
@@ -245,7 +245,7 @@ export class ReplicationSession {
    */
   restartFollower(handle: number, leaderEpoch: number, { log }: Partition): void {
     const overtaken = this.#subscriptions.get(handle);
-    if (overtaken !== undefined) this.copies.overtaken(overtaken);
+    if (overtaken !== undefined) this.copies.onOvertakenByRetention(overtaken);
     this.drop(handle);
     const { localLogStartOffset } = log;
     const producers = log.producersBelow(localLogStartOffset);
@@ -263,7 +263,7 @@ export class ReplicationSession {
   askFor(partition: Partition): void {
     if (this.#byPartition.has(partition) || this.#blocked) return;
     this.#awaited.add(partition);
-    this.#deps.turn.atEnd(this.#sendAwaited);
+    this.#deps.turn.defer(this.#sendAwaited);
   }
 
   readonly #sendAwaited = (): void => {
@@ -277,12 +277,12 @@ export class ReplicationSession {
 
   addCredit(bytes: number): void {
     this.#credit = Math.min(this.#credit + bytes, CREDIT_MAX);
-    if (this.#behind.length > 0) this.#deps.turn.atEnd(this.#readOn);
+    if (this.#behind.length > 0) this.#deps.turn.defer(this.#continueCatchUp);
   }
 
   drained(): void {
     this.#blocked = false;
-    if (this.#behind.length > 0) this.#deps.turn.atEnd(this.#readOn);
+    if (this.#behind.length > 0) this.#deps.turn.defer(this.#continueCatchUp);
   }
 
   close(): void {
@@ -292,7 +292,7 @@ export class ReplicationSession {
     this.#behind.length = 0;
     this.#parts = [];
     this.#watermarkTimer?.cancel();
-    this.#aliveTimer?.cancel();
+    this.#keepAliveTimer?.cancel();
   }
 
   // ------------------------------------------------------------------------------ pushing
@@ -301,12 +301,12 @@ export class ReplicationSession {
     return !this.#closed && !this.#blocked && this.#credit >= bytes;
   }
 
-  push(subscription: Subscription, batch: Uint8Array): void {
+  push(subscription: FollowerSubscription, batch: Uint8Array): void {
     this.#credit -= batch.length;
     this.#queue(subscription, batch);
   }
 
-  behind(subscription: Subscription): void {
+  behind(subscription: FollowerSubscription): void {
     if (subscription.isBehind || subscription.hasEnded) return;
     subscription.isBehind = true;
     this.copies.add(subscription);
@@ -317,7 +317,7 @@ export class ReplicationSession {
    * left gaps below `gapsBelow`; see `LeaderPart`.
    */
   #queue(
-    subscription: Subscription,
+    subscription: FollowerSubscription,
     batches: Uint8Array,
     gapsBelow = NO_GAPS,
     ages = NO_AGES,
@@ -356,16 +356,16 @@ export class ReplicationSession {
 
   #put(part: LeaderPart, bytes: number): void {
     if (this.#closed) return;
-    if (this.#partBytes > 0 && this.#partBytes + bytes > MESSAGE_BYTES_AIM) this.#flush();
-    if (this.#parts.length === 0) this.#deps.turn.atEnd(this.#flush);
+    if (this.#partBytes > 0 && this.#partBytes + bytes > MESSAGE_TARGET_BYTES) this.#flush();
+    if (this.#parts.length === 0) this.#deps.turn.defer(this.#flush);
     this.#parts.push(part);
     this.#partBytes += bytes;
   }
 
   /** Returns the time for a message, or 0 if it was told since the last keep-alive was due. */
-  #timeToTell(): number {
-    if (this.#hasToldTime) return 0;
-    this.#hasToldTime = true;
+  #timeToSend(): number {
+    if (this.#hasSentTime) return 0;
+    this.#hasSentTime = true;
     return Math.floor(this.#deps.clock.wallMs());
   }
 
@@ -376,26 +376,26 @@ export class ReplicationSession {
       parts: this.#parts,
       pace: this.#pace,
       awaited: [],
-      wallMs: this.#timeToTell(),
+      wallMs: this.#timeToSend(),
     };
     this.#deps.metrics.replicationBytesOut.add(this.#partBytes);
     this.#parts = [];
     this.#partBytes = 0;
     this.#pace = 0;
-    this.#sentSinceAlive = true;
+    this.#sentSinceKeepAlive = true;
     if (!this.#deps.stream.send(message)) this.#blocked = true;
   };
 
   // --------------------------------------------------------------------------- catching up
 
-  readonly #readOn = (): void => {
+  readonly #continueCatchUp = (): void => {
     const creditBefore = this.#credit;
     for (let pieces = 0; pieces < READS_PER_TURN && this.#mayRead(); pieces++) {
       if (creditBefore - this.#credit >= READ_BYTES_PER_TURN) break;
       const subscription = this.#behind.shift();
-      if (subscription !== undefined && !subscription.hasEnded) this.#readPiece(subscription);
+      if (subscription !== undefined && !subscription.hasEnded) this.#readChunk(subscription);
     }
-    if (this.#mayRead()) this.#deps.turn.atEnd(this.#readOn);
+    if (this.#mayRead()) this.#deps.turn.defer(this.#continueCatchUp);
   };
 
   #mayRead(): boolean {
@@ -408,7 +408,7 @@ export class ReplicationSession {
     );
   }
 
-  #readPiece(subscription: Subscription): void {
+  #readChunk(subscription: FollowerSubscription): void {
     const { partition, sent, pieceBytes = CATCH_UP_BYTES } = subscription;
     const limit = Math.min(CATCH_UP_BYTES, pieceBytes, this.#credit);
     // Reserve flow-control credit for the most that the read can return. What it does not use is
@@ -425,13 +425,13 @@ export class ReplicationSession {
         (bytes) => {
           this.#reads -= 1;
           this.#took(subscription, bytes, limit);
-          this.#readOn();
+          this.#continueCatchUp();
         },
         (error: unknown) => {
           this.#reads -= 1;
           this.#credit += limit;
           this.#readFailed(subscription, error);
-          this.#readOn();
+          this.#continueCatchUp();
         },
       );
     } catch (error) {
@@ -440,7 +440,7 @@ export class ReplicationSession {
     }
   }
 
-  #took(subscription: Subscription, batches: Uint8Array, reserved: number): void {
+  #took(subscription: FollowerSubscription, batches: Uint8Array, reserved: number): void {
     this.#credit += reserved;
     subscription.isBehind = false;
     if (subscription.hasEnded || this.#closed) return;
@@ -453,12 +453,12 @@ export class ReplicationSession {
       this.#deps.metrics.replicationReReads.add(batches.length);
       this.#queue(subscription, batches, mayHaveGaps ? gapsBelow : NO_GAPS, producers.ages());
     }
-    const pace = this.copies.took(subscription, batches.length);
+    const pace = this.copies.chargeBytes(subscription, batches.length);
     if (pace > 0) this.#pace = pace;
     if (subscription.sent < subscription.partition.logEndOffset) this.behind(subscription);
   }
 
-  #readFailed(subscription: Subscription, error: unknown): void {
+  #readFailed(subscription: FollowerSubscription, error: unknown): void {
     if (!(error instanceof LogError)) throw error;
     subscription.isBehind = false;
     if (subscription.hasEnded) return;
@@ -474,7 +474,7 @@ export class ReplicationSession {
 
   // -------------------------------------------------------------- high watermarks, keep-alives
 
-  boundsMoved(subscription: Subscription): void {
+  boundsMoved(subscription: FollowerSubscription): void {
     if (subscription.readableFrom !== undefined && !this.#blocked)
       return this.#queue(subscription, NOTHING);
     this.#watermarks.add(subscription);
@@ -503,13 +503,13 @@ export class ReplicationSession {
     this.#watermarks.clear();
   };
 
-  readonly #alive = (): void => {
+  readonly #keepAlive = (): void => {
     if (this.#closed) return;
-    this.#hasToldTime = false;
-    if (!this.#sentSinceAlive)
-      this.#deps.stream.send(leaderMessage({ wallMs: this.#timeToTell() }));
-    this.#sentSinceAlive = false;
-    this.#aliveTimer = this.#deps.timers.after(ALIVE_INTERVAL_MS, this.#alive);
+    this.#hasSentTime = false;
+    if (!this.#sentSinceKeepAlive)
+      this.#deps.stream.send(leaderMessage({ wallMs: this.#timeToSend() }));
+    this.#sentSinceKeepAlive = false;
+    this.#keepAliveTimer = this.#deps.timers.after(ALIVE_INTERVAL_MS, this.#keepAlive);
   };
 
   /** Ends the stream with an error, for example because the follower has violated the protocol. */

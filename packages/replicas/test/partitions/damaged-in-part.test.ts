@@ -64,7 +64,7 @@ describe('the only replica in sync', () => {
       await inSync(world, [1, 2], 20_000);
       await world.converge('orders', 0, [1, 2]);
       expect(world.partition(1, 'orders').logEndOffset).toBe(121);
-      expect(world.partition(1, 'orders').isDamagedInPart).toBe(false);
+      expect(world.partition(1, 'orders').isPartlyDamaged).toBe(false);
       expect(told(world)).toEqual([`broker-1: ${STAYS_IN_USE}`, 'broker-1: a replica is offline']);
       expect(world.state('orders').uncleanEpoch).toBe(-1);
     });

@@ -136,7 +136,7 @@ test('a follower subscribes to more partitions than fit in one turn when its str
         `${count} replicas follow`,
         () =>
           [...world.broker(2).manager.replicas.values()].filter(
-            (one) => one.follower?.replica.hasAnswer,
+            (one) => one.follower?.replica.isSubscribed,
           ).length === count,
         30_000,
       );

@@ -1,9 +1,9 @@
 /** What consumers and operators see of the read cache. */
 import { expect, test } from 'vitest';
 import { endOffsetOf } from '@relevo/record/validate';
-import { CLUSTER } from '@relevo/services/core/access';
+import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import { createFetchBudget } from '@relevo/services/core/fetch-budget';
-import { Fetches } from '@relevo/services/core/fetches';
+import { FetchRequestHandler } from '@relevo/services/core/fetches';
 import type { FetchRequest, FetchTarget } from '@relevo/services/core/fetches';
 import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
 import { leading, replicated } from '../../../server/test/partitions/replicated-world.ts';
@@ -18,7 +18,7 @@ async function start(world: PartitionWorld) {
   const { log } = world.partition(1, 'orders');
   const size = log.sizeBytes / COUNT;
   const fetchBudget = createFetchBudget(12 * CACHED_BATCHES_MAX * size, ports);
-  const fetches = new Fetches({ ...ports, topics, partitions: manager, fetchBudget });
+  const fetches = new FetchRequestHandler({ ...ports, topics, partitions: manager, fetchBudget });
   const { metrics, disk } = world.process(1);
   const at = {
     topicId: world.topicId('orders'),
@@ -30,7 +30,7 @@ async function start(world: PartitionWorld) {
     new Promise<{ batches: Uint8Array; release: () => void }>((resolve, reject) => {
       const partitions = [{ ...at, offset, ...more }];
       const request = { partitions, maxWaitMs: 0, minBytes: 1, maxBytes: 0, ...more };
-      fetches.fetch(CLUSTER, request, ([{ outcome }], release) => {
+      fetches.fetch(INTERNAL_CALLER, request, ([{ outcome }], release) => {
         if (outcome.kind === 'records') resolve({ batches: outcome.batches, release });
         else reject(new Error(outcome.kind));
       });

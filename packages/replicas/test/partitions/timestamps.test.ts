@@ -3,7 +3,7 @@ import { gzipSync } from 'node:zlib';
 import { errorCodeOf } from '@relevo/base/errors';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { decompressRecords } from '@relevo/record/records';
-import { ANY_BATCH, validateBatch } from '@relevo/record/validate';
+import { PERMISSIVE_BATCH_LIMITS, validateBatch } from '@relevo/record/validate';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import { describe, expect, test } from 'vitest';
 import { sentBatch } from './sent-batches.ts';
@@ -33,7 +33,13 @@ async function scene(config: Config, scenario: Scenario): Promise<void> {
 async function stored(client: TestClient): Promise<{ max: number; timestamps: number[] }> {
   const { partitions } = await client.fetch(1, [{ topic: 'orders', offset: 0 }]);
   const bytes = partitions[0]?.batches ?? new Uint8Array(0);
-  const header = validateBatch(bytes, 0, bytes.length, client.ports.crc32c, ANY_BATCH);
+  const header = validateBatch(
+    bytes,
+    0,
+    bytes.length,
+    client.ports.crc32c,
+    PERMISSIVE_BATCH_LIMITS,
+  );
   const records = await decompressRecords(bytes, 0, simulatedCodecs, 1 << 20);
   expect(header.baseTimestamp).toBeGreaterThanOrEqual(-1);
   expect(await client.values(1, 'orders')).toEqual(records.map((_, at) => `v${at}`));

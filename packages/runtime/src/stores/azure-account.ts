@@ -15,17 +15,17 @@ export interface AccountOptions {
 }
 
 /** The ways to authenticate with Microsoft Entra ID. The Azure SDK reads the details from environment variables. */
-export type Identity = 'workload identity' | 'service principal' | 'managed identity';
+export type EntraIdentity = 'workload identity' | 'service principal' | 'managed identity';
 
-export type Login =
+export type AzureLogin =
   | { readonly kind: 'key' | 'sas'; readonly secret: string; readonly variable: string }
-  | { readonly kind: 'entra'; readonly identity: Identity };
+  | { readonly kind: 'entra'; readonly identity: EntraIdentity };
 
-export interface Account {
+export interface AzureAccount {
   readonly name: string;
   /** The URL of the Blob service, without `/` at its end. */
   readonly endpoint: string;
-  readonly login: Login;
+  readonly login: AzureLogin;
 }
 
 const CONNECTION = 'AZURE_STORAGE_CONNECTION_STRING';
@@ -35,11 +35,11 @@ const EMULATOR =
   'AccountKey=Eby8vdM02xNOcqFlqUwJPLlmEtlCDXJ1OUzFT50uSRZ6IFsuFq2UVErCz4I6tq/K1SZFPTOtr/KBHBeksoGMGw==';
 
 /** Resolves the account, or throws a StoreError REFUSED. The message quotes no values, which may be secret. */
-export function accountOf(options: AccountOptions): Account {
+export function resolveAzureAccount(options: AccountOptions): AzureAccount {
   const valueOf = (variable: string): string => options.variables[variable]?.trim() ?? '';
   const isManaged = options.credentials === 'managed-identity';
   const fields = fieldsOf(isManaged ? '' : valueOf(CONNECTION));
-  const login: Login = isManaged
+  const login: AzureLogin = isManaged
     ? { kind: 'entra', identity: 'managed identity' }
     : loginOf(fields, valueOf);
   const name = options.account || fields.get('accountname') || valueOf('AZURE_STORAGE_ACCOUNT');
@@ -58,7 +58,7 @@ export function accountOf(options: AccountOptions): Account {
   return { name, endpoint, login };
 }
 
-function loginOf(fields: Map<string, string>, valueOf: (variable: string) => string): Login {
+function loginOf(fields: Map<string, string>, valueOf: (variable: string) => string): AzureLogin {
   const secrets = [
     ['key', CONNECTION, fields.get('accountkey')],
     ['sas', CONNECTION, fields.get('sharedaccesssignature')],

@@ -8,8 +8,8 @@ import { Readable } from 'node:stream';
 import type { TokenCredential } from '@azure/identity';
 import type { ContainerClient, IHttpClient } from '@azure/storage-blob';
 import { utf8Decode } from '@relevo/base/bytes';
-import type { Account, Identity } from './azure-account.ts';
-import { errorOf, tokenErrorOf } from './azure-errors.ts';
+import type { AzureAccount, EntraIdentity } from './azure-account.ts';
+import { storeErrorOf, tokenErrorOf } from './azure-errors.ts';
 import type { StoreHttp } from './store-http.ts';
 
 const TOKEN_TIMEOUT_MS = 15_000;
@@ -28,7 +28,7 @@ const UNUSED_PROXY = { host: 'http://127.0.0.1', port: 0 };
 /** Loads the library, and makes no request. Each call of the client needs an `abortSignal`. */
 export async function openContainer(
   name: string,
-  account: Account,
+  account: AzureAccount,
   http: StoreHttp,
 ): Promise<ContainerClient> {
   const { ContainerClient: Client, StorageSharedKeyCredential } =
@@ -47,7 +47,7 @@ export async function openContainer(
 }
 
 /** Sends the Azure library's requests through `StoreHttp`. Failed responses are thrown as StoreErrors. */
-const transport = (account: Account, http: StoreHttp): IHttpClient => ({
+const transport = (account: AzureAccount, http: StoreHttp): IHttpClient => ({
   async sendRequest(request) {
     const signal = request.abortSignal as AbortSignal;
     const content: unknown = request.body;
@@ -67,7 +67,7 @@ const transport = (account: Account, http: StoreHttp): IHttpClient => ({
       async (response) => {
         // Require Azure's request id header, so that a 200 from some other web server is an error.
         if (response.status < 300 && 'x-ms-request-id' in response.headers) return response;
-        throw errorOf(response, account);
+        throw storeErrorOf(response, account);
       },
     );
     // Azure's library does not export its headers class, so clone an instance and empty it.
@@ -81,7 +81,7 @@ const transport = (account: Account, http: StoreHttp): IHttpClient => ({
 });
 
 /** Gets tokens from Entra ID. The Azure client caches each one, and asks again before it expires. */
-const tokensOf = (identity: Identity, http: StoreHttp): TokenCredential => ({
+const tokensOf = (identity: EntraIdentity, http: StoreHttp): TokenCredential => ({
   async getToken(scopes) {
     const abortSignal = AbortSignal.timeout(TOKEN_TIMEOUT_MS);
     try {
@@ -97,7 +97,7 @@ const tokensOf = (identity: Identity, http: StoreHttp): TokenCredential => ({
   },
 });
 
-async function credentialOf(identity: Identity, http: StoreHttp): Promise<TokenCredential> {
+async function credentialOf(identity: EntraIdentity, http: StoreHttp): Promise<TokenCredential> {
   const { EnvironmentCredential, ManagedIdentityCredential, WorkloadIdentityCredential } =
     await import('./azure-library.ts');
   // Turn off instance discovery: it calls Azure's public cloud, which a private one cannot reach.

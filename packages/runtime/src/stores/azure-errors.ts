@@ -2,7 +2,7 @@
 import { utf8Decode } from '@relevo/base/bytes';
 import { messageOf } from '@relevo/base/errors';
 import { StoreError } from '@relevo/base/object-store';
-import type { Account, Identity, Login } from './azure-account.ts';
+import type { AzureAccount, EntraIdentity, AzureLogin } from './azure-account.ts';
 import { notFound } from './calls.ts';
 import type { Response } from './store-http.ts';
 
@@ -21,7 +21,10 @@ const ADVICE = new Map([
   ['KeyBasedAuthenticationNotPermitted', 'the account allows no keys: use an identity of Entra ID'],
 ]);
 
-export function errorOf({ status, headers, body }: Response, account: Account): StoreError {
+export function storeErrorOf(
+  { status, headers, body }: Response,
+  account: AzureAccount,
+): StoreError {
   const code = String(
     headers['x-ms-error-code'] ?? /<Code>(\w+)</.exec(utf8Decode(body))?.[1] ?? '',
   );
@@ -43,7 +46,7 @@ export function errorOf({ status, headers, body }: Response, account: Account): 
 }
 
 /** Converts a failed token request to a StoreError. `AADSTS…` is the error code with which Entra ID refuses. */
-export function tokenErrorOf(error: unknown, identity: Identity): StoreError {
+export function tokenErrorOf(error: unknown, identity: EntraIdentity): StoreError {
   const text = messageOf(error);
   const refusal =
     /AADSTS\d+|ENOENT|EACCES|Identity not found|required parameter|EnvironmentCredential is unavailable/i.exec(
@@ -63,7 +66,7 @@ export function tokenErrorOf(error: unknown, identity: Identity): StoreError {
   );
 }
 
-function adviceFor(login: Login): string {
+function adviceFor(login: AzureLogin): string {
   if (login.kind === 'entra')
     return `give the ${login.identity} the role Storage Blob Data Contributor`;
   return login.kind === 'key'

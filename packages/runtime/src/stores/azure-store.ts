@@ -5,9 +5,9 @@ import { defined } from '@relevo/base/assert';
 import { concatBytes } from '@relevo/base/bytes';
 import { StoreError } from '@relevo/base/object-store';
 import type { ByteRange, ObjectStore, StoredObject } from '@relevo/base/object-store';
-import { accountOf, type AccountOptions } from './azure-account.ts';
+import { resolveAzureAccount, type AccountOptions } from './azure-account.ts';
 import { openContainer } from './azure-client.ts';
-import { isKey, lengthOf, storeCall, tooShort } from './calls.ts';
+import { isValidObjectKey, lengthOf, storeCall, tooShort } from './calls.ts';
 import type { CallOptions, Operation } from './calls.ts';
 import { StoreHttp, TIMEOUT_MS, md5, rethrowTransient } from './store-http.ts';
 import type { StoreHttpOptions } from './store-http.ts';
@@ -90,7 +90,7 @@ export class AzureStore implements ObjectStore {
             key: name.slice(this.#prefix.length),
             bytes: properties.contentLength ?? 0,
           }))
-          .filter(({ key }) => isKey(key))
+          .filter(({ key }) => isValidObjectKey(key))
       );
       token = continuationToken;
     } while (token);
@@ -120,7 +120,11 @@ export class AzureStore implements ObjectStore {
     run: (client: ContainerClient, signal: AbortSignal) => Promise<Result>,
   ): Promise<Result> {
     return storeCall(this.#options, operation, key, async (signal) => {
-      this.#client ??= openContainer(this.#container, accountOf(this.#options), this.#http);
+      this.#client ??= openContainer(
+        this.#container,
+        resolveAzureAccount(this.#options),
+        this.#http,
+      );
       const client = await this.#client;
       return run(client, signal).catch((error: unknown) => {
         if (error instanceof StoreError) throw error;

@@ -13,7 +13,7 @@ export interface CallOptions {
 }
 
 /** Whether a name is a valid object key. Listings skip other names, such as a file manager's own files. */
-export const isKey = (key: string): boolean => /^[a-z\d-]+(\/[a-z\d-]+)*$/.test(key);
+export const isValidObjectKey = (key: string): boolean => /^[a-z\d-]+(\/[a-z\d-]+)*$/.test(key);
 
 /** Runs one store operation, and rejects at its deadline even if `run` cannot be interrupted. */
 export async function storeCall<Result>(
@@ -28,7 +28,7 @@ export async function storeCall<Result>(
   signal?.addEventListener('abort', close);
   try {
     signal?.throwIfAborted();
-    if (!isKey(operation === 'list' ? `${key}name` : key))
+    if (!isValidObjectKey(operation === 'list' ? `${key}name` : key))
       throw new StoreError('REFUSED', 'a key has only a-z, 0-9 and -, in folders');
     return await new Promise<Result>((resolve, reject) => {
       call.signal.addEventListener('abort', () => reject(call.signal.reason));

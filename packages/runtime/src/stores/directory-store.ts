@@ -12,7 +12,7 @@ import { StoreError } from '@relevo/base/object-store';
 import type { ByteRange, ObjectStore, StoredObject } from '@relevo/base/object-store';
 import { syncAll, syncData } from '../file-sync.ts';
 import { newBytes } from '../memory.ts';
-import { isKey, lengthOf, notFound, storeCall, tooShort } from './calls.ts';
+import { isValidObjectKey, lengthOf, notFound, storeCall, tooShort } from './calls.ts';
 import type { CallOptions, Operation } from './calls.ts';
 import { acquireThread, releaseThread } from './store-threads.ts';
 
@@ -80,7 +80,7 @@ export class DirectoryStore implements ObjectStore {
     const all = await this.#call('list', folder, () =>
       this.#ifExists(readdir(join(this.location, folder), { withFileTypes: true })),
     );
-    const entries = (all ?? []).filter(({ name }) => isKey(name));
+    const entries = (all ?? []).filter(({ name }) => isValidObjectKey(name));
     const keys = entries.filter((entry) => !entry.isDirectory()).map(({ name }) => folder + name);
     while (keys.length > 0)
       yield await this.#call('list', folder, () => this.#withSizes(keys.splice(0, PAGE_KEYS_MAX)));

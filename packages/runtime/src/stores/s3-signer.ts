@@ -12,7 +12,7 @@ const CREDENTIALS_TIMEOUT_MS = 10_000;
 export type Signer = Pick<SignatureV4, 'sign'>;
 
 export function createSigner(region: string, httpsAgent: Agent): Signer {
-  const credentials = ownCredentials(region, httpsAgent);
+  const credentials = defaultAwsCredentials(region, httpsAgent);
   return new SignatureV4({
     service: 's3',
     region,
@@ -23,7 +23,10 @@ export function createSigner(region: string, httpsAgent: Agent): Signer {
 }
 
 /** Returns a provider of this machine's AWS credentials. It caches them, and renews temporary ones in time. */
-export function ownCredentials(region: string, httpsAgent: Agent): SignatureV4Init['credentials'] {
+export function defaultAwsCredentials(
+  region: string,
+  httpsAgent: Agent,
+): SignatureV4Init['credentials'] {
   const requestHandler = {
     httpsAgent,
     requestTimeout: CREDENTIALS_TIMEOUT_MS,

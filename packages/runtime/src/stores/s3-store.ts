@@ -5,7 +5,7 @@
 import { utf8Decode } from '@relevo/base/bytes';
 import { StoreError } from '@relevo/base/object-store';
 import type { ByteRange, ObjectStore, StoredObject } from '@relevo/base/object-store';
-import { isKey, lengthOf, notFound, storeCall, tooShort } from './calls.ts';
+import { isValidObjectKey, lengthOf, notFound, storeCall, tooShort } from './calls.ts';
 import type { CallOptions, Operation } from './calls.ts';
 import type { Signer } from './s3-signer.ts';
 import { StoreHttp, TIMEOUT_MS, isTransient, md5, rethrowTransient } from './store-http.ts';
@@ -134,7 +134,7 @@ export class S3Store implements ObjectStore {
       const sizes = textsOf(xml, 'Size');
       yield textsOf(xml, 'Key')
         .map((key, at) => ({ key: key.slice(this.#prefix.length), bytes: Number(sizes[at] ?? 0) }))
-        .filter(({ key }) => isKey(key));
+        .filter(({ key }) => isValidObjectKey(key));
       [token] = textsOf(xml, 'NextContinuationToken');
     } while (token);
   }

@@ -6,13 +6,13 @@ import type { AvroType, Field, Form } from './avro-type.ts';
 import { Encoder } from './encoder.ts';
 import { decimalText, floorDivide, isTemporal, temporalText } from './logical-types.ts';
 import { NO_DEFAULT, mismatch } from './resolution.ts';
-import type { Resolution } from './resolution.ts';
+import type { SchemaResolution } from './resolution.ts';
 import { Scanner } from './scanner.ts';
 import { STEPS_MAX } from './walk.ts';
 
 interface DecoderOptions {
   readonly form: Form;
-  readonly resolution: Resolution;
+  readonly resolution: SchemaResolution;
   readonly steps: number;
 }
 
@@ -21,7 +21,7 @@ const encodedDefaults = new WeakMap<Field, Uint8Array>();
 
 export class Decoder extends Scanner {
   readonly #form: Form;
-  readonly #resolution: Resolution;
+  readonly #resolution: SchemaResolution;
 
   constructor(writer: AvroType, bytes: Uint8Array, { form, resolution, steps }: DecoderOptions) {
     super(writer, bytes, steps);

@@ -8,12 +8,12 @@ import {
   DECIMAL_BYTES_MAX,
   bytesOfInteger,
   isTemporal,
-  temporalCount,
+  parseTemporal,
   temporalText,
   unscaledOf,
 } from './logical-types.ts';
 import { TOO_MANY_VALUES, valuesMax } from './scanner.ts';
-import { Walk } from './walk.ts';
+import { AvroTraversal } from './walk.ts';
 
 /**
  * The representation of the value to encode. The last three use the JSON notation of a field's
@@ -29,7 +29,7 @@ const UUID = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i;
 const FLOAT = Buffer.alloc(4);
 const DOUBLE = Buffer.alloc(8);
 
-export class Encoder extends Walk {
+export class Encoder extends AvroTraversal {
   readonly #out = new ByteWriter(2048);
   #values = 0;
 
@@ -193,7 +193,7 @@ export class Encoder extends Walk {
     let integer: bigint | undefined;
     if (isTemporal(logical) && typeof value === 'string' && !isDefault(form)) {
       integer =
-        temporalCount(value, logical) ??
+        parseTemporal(value, logical) ??
         this.fail(`expected a ${logical.name} like ${temporalText(0n, logical)}`);
     } else if (typeof value === 'bigint') integer = value;
     else if (typeof value !== 'string' || (kind === 'long' && form === 'json'))

@@ -48,7 +48,7 @@ export function logicalTypeOf(kind: string, json: JsonObject): LogicalType | und
   }
   if ((kind !== 'bytes' && kind !== 'fixed') || !isCount(precision) || !isCount(scale))
     return undefined;
-  if (kind === 'fixed' && precision > digitsIn(Number(size))) return undefined;
+  if (kind === 'fixed' && precision > decimalDigitsInBytes(Number(size))) return undefined;
   const digits = Math.min(precision, DECIMAL_DIGITS_MAX);
   if (digits === 0 || scale > digits) return undefined;
   return { family: name, name: `decimal(${precision}, ${scale})`, precision: digits, scale };
@@ -61,7 +61,7 @@ export const isTemporal = (type: LogicalType | undefined): type is Temporal =>
   type !== undefined && 'unitNs' in type;
 
 /** How many decimal digits a signed integer of this many bytes holds. The result is not rounded. */
-export const digitsIn = (bytes: number): number => (8 * bytes - 1) * Math.log10(2);
+export const decimalDigitsInBytes = (bytes: number): number => (8 * bytes - 1) * Math.log10(2);
 
 export const floorDivide = (a: bigint, b: bigint): bigint => a / b - (a % b < 0n ? 1n : 0n);
 
@@ -114,7 +114,7 @@ const ISO_8601 =
   /^((?:\d{4}|[+-]\d{6})-\d\d-\d\d)[T ](\d\d:\d\d)(?:(:\d\d)(?:\.(\d{1,9}))?)?(Z|([+-])([01]\d|2[0-3])(?::?([0-5]\d))?)?$/i;
 
 /** Parses an ISO 8601 date or time into Avro's integer. Only a `timestamp` has a UTC offset, and it must have one. */
-export function temporalCount(text: string, type: Temporal): bigint | undefined {
+export function parseTemporal(text: string, type: Temporal): bigint | undefined {
   if (/^-?\d{1,19}$/.test(text))
     return temporalText(BigInt(text), type) === text ? BigInt(text) : undefined;
   const { family, unitNs } = type;

@@ -9,7 +9,7 @@ import { canonicalText } from './canonical.ts';
 import { Decoder } from './decoder.ts';
 import { Encoder } from './encoder.ts';
 import { checkSourceSize, parseTypes } from './parser.ts';
-import { Resolution } from './resolution.ts';
+import { SchemaResolution } from './resolution.ts';
 import { Scanner } from './scanner.ts';
 import { JSON_VALUES_MAX, STEPS_MAX } from './walk.ts';
 import { warningsOf } from './warnings.ts';
@@ -28,7 +28,7 @@ class AvroSchema implements Schema {
   readonly canonical: string;
   readonly #root: AvroType;
   readonly #imported: (name: string) => boolean;
-  readonly #resolutions = new WeakMap<Schema, Resolution>();
+  readonly #resolutions = new WeakMap<Schema, SchemaResolution>();
 
   constructor(root: AvroType, imported: (name: string) => boolean) {
     this.#root = root;
@@ -49,7 +49,7 @@ class AvroSchema implements Schema {
   }
 
   incompatibilities(writer: AvroSchema): Finding[] {
-    return compared(() => new Resolution().incompatibilities(this.#root, writer.#root));
+    return compared(() => new SchemaResolution().incompatibilities(this.#root, writer.#root));
   }
 
   warnings(writer: AvroSchema): Finding[] {
@@ -98,7 +98,7 @@ class AvroSchema implements Schema {
 
   #decode({ bytes }: Payload, writer: AvroSchema): unknown {
     checkSize(bytes.length);
-    const resolution = this.#resolutions.get(writer) ?? new Resolution();
+    const resolution = this.#resolutions.get(writer) ?? new SchemaResolution();
     this.#resolutions.set(writer, resolution);
     return new Decoder(writer.#root, bytes, { form: 'json', resolution, steps: STEPS_MAX }).decode(
       this.#root,

@@ -39,7 +39,7 @@ export function mismatch(reader: AvroType, writer: AvroType): string {
 export const NO_DEFAULT =
   "the writer's schema lacks this field, and the reader's has no default for it";
 
-export class Pairs<T> {
+export class TypePairMap<T> {
   readonly #byReader = new Map<AvroType, Map<AvroType, T>>();
 
   get(reader: AvroType, writer: AvroType): T | undefined {
@@ -61,12 +61,12 @@ interface RecordPlan {
 }
 
 /** Resolves reader types against writer types. Its methods throw a `PayloadError` once their work budget is spent. */
-export class Resolution {
+export class SchemaResolution {
   #stepsLeft = STEPS_MAX;
-  readonly #verdicts = new Pairs<readonly Finding[]>();
-  readonly #candidates = new Pairs<readonly AvroType[]>();
-  readonly #branches = new Pairs<AvroType | undefined>();
-  readonly #plans = new Pairs<RecordPlan>();
+  readonly #verdicts = new TypePairMap<readonly Finding[]>();
+  readonly #candidates = new TypePairMap<readonly AvroType[]>();
+  readonly #branches = new TypePairMap<AvroType | undefined>();
+  readonly #plans = new TypePairMap<RecordPlan>();
 
   spend(steps: number, depth = 0): void {
     if (depth > 3 * DEPTH_MAX) this.#stepsLeft = -1;

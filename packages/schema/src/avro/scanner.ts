@@ -10,9 +10,9 @@
  */
 import { Buffer, isUtf8 } from 'node:buffer';
 import type { AvroType } from './avro-type.ts';
-import { DECIMAL_BYTES_MAX, digitsIn } from './logical-types.ts';
+import { DECIMAL_BYTES_MAX, decimalDigitsInBytes } from './logical-types.ts';
 import type { Decimal } from './logical-types.ts';
-import { Walk } from './walk.ts';
+import { AvroTraversal } from './walk.ts';
 
 /**
  * The most values that a payload of this size may hold. The limit is needed because an Avro null
@@ -25,7 +25,7 @@ export const TOO_MANY_VALUES = 'the payload has too many values that take no byt
 const NATIVE_UTF8_BYTES = 96;
 const CUT = 'the payload ends inside this value';
 
-export class Scanner extends Walk {
+export class Scanner extends AvroTraversal {
   protected readonly bytes: Uint8Array;
   protected readonly root: AvroType;
   protected at = 0;
@@ -186,7 +186,7 @@ export class Scanner extends Walk {
       // Estimate the number of digits from the leading bytes, which usually avoids building a
       // bigint.
       let [at, leading] = [start + 1, ((this.bytes[start] ?? 0) << 24) >> 24];
-      if (digitsIn(this.at - start) < precision) return;
+      if (decimalDigitsInBytes(this.at - start) < precision) return;
       while (at < this.at && Math.abs(leading) < 2 ** 16)
         leading = leading * 256 + (this.bytes[at++] ?? 0);
       if (Math.log10(Math.abs(leading) + 2) + (this.at - at) * Math.log10(256) < precision) return;

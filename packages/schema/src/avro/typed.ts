@@ -6,7 +6,7 @@ import { Decoder } from './decoder.ts';
 import { Encoder } from './encoder.ts';
 import type { Definitions, Infer, Primitives } from './infer.ts';
 import { parseTypes, sourceOf } from './parser.ts';
-import { Resolution } from './resolution.ts';
+import { SchemaResolution } from './resolution.ts';
 import { STEPS_MAX } from './walk.ts';
 
 /** A client's work budget for one value. It is higher than a broker's, whose thread also serves others. */
@@ -79,7 +79,7 @@ export function avro(
       const writer = source && parseTypes(source).root;
       const options = {
         form: 'typed',
-        resolution: new Resolution(),
+        resolution: new SchemaResolution(),
         steps: CLIENT_STEPS_MAX,
       } as const;
       return ({ bytes }) => {

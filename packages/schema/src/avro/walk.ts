@@ -6,7 +6,7 @@ export const STEPS_MAX = 5_000_000;
 export const JSON_VALUES_MAX = 150_000;
 
 /** The base class for traversing an Avro value. It tracks the field path for errors, and limits the work done. */
-export class Walk {
+export class AvroTraversal {
   /** The field names and indexes that lead to the current value. Only the first `depth` entries are valid. */
   protected readonly path: (string | number)[] = [];
   protected depth = 0;

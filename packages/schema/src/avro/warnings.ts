@@ -3,14 +3,14 @@ import { PayloadError } from '../schema.ts';
 import type { Finding } from '../schema.ts';
 import type { AvroType } from './avro-type.ts';
 import { Encoder } from './encoder.ts';
-import { FINDINGS_MAX, Pairs, Resolution } from './resolution.ts';
+import { FINDINGS_MAX, TypePairMap, SchemaResolution } from './resolution.ts';
 import { STEPS_MAX } from './walk.ts';
 
 /** Lists the compatible changes that alter or lose data. Each finding's path begins with a dot or a bracket. */
 export function warningsOf(readerRoot: AvroType, writerRoot: AvroType): Finding[] {
-  const resolution = new Resolution();
+  const resolution = new SchemaResolution();
   const encoder = new Encoder(STEPS_MAX / 2);
-  const seen = new Pairs<true>();
+  const seen = new TypePairMap<true>();
   const findings: Finding[] = [];
 
   function visit(expected: AvroType, writer: AvroType, path: string, depth: number): void {
@@ -57,7 +57,7 @@ export function warningsOf(readerRoot: AvroType, writerRoot: AvroType): Finding[
 function changeOfMeaning(
   reader: AvroType,
   writer: AvroType,
-  resolution: Resolution,
+  resolution: SchemaResolution,
 ): string | undefined {
   const [to, from] = [reader.logical, writer.logical];
   const change = `${meaningOf(writer) ?? writer.label} is read as ${meaningOf(reader) ?? reader.label}`;

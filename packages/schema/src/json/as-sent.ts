@@ -4,41 +4,49 @@
  * same JSON.
  */
 import type { Json } from '../exact-json.ts';
-import type { Node } from './node.ts';
+import type { SchemaNode } from './node.ts';
 import { INVALID } from './parts/part.ts';
 import type { Part } from './parts/part.ts';
 import { checkValue, isRecord } from './payload.ts';
-import { project } from './project.ts';
-import { same } from './same.ts';
+import { stripForbiddenProperties } from './project.ts';
+import { isDeepEqual } from './same.ts';
 
 /** Picks the JSON to write for `value`. Returns `INVALID` if it cannot include a default such as `Date.now()`. */
-export function asSent(whole: Part, root: Node, value: unknown, output: unknown): unknown {
-  if (same(value, output)) return value;
-  const pruned = (form: unknown): Json => project(root, form as Json, { defaults: false });
+export function jsonToWrite(
+  whole: Part,
+  root: SchemaNode,
+  value: unknown,
+  output: unknown,
+): unknown {
+  if (isDeepEqual(value, output)) return value;
+  const pruned = (form: unknown): Json =>
+    stripForbiddenProperties(root, form as Json, { defaults: false });
   const forms = [
     () => output,
-    () => pruned(filled(value, output, true)),
-    () => pruned(filled(value, output)),
+    () => pruned(mergeParsedFields(value, output, true)),
+    () => pruned(mergeParsedFields(value, output)),
     () => pruned(value),
   ];
   for (const form of forms) {
     const stored = form();
-    if (!checkValue(root, stored) && same(whole.run(stored), output)) return stored;
+    if (!checkValue(root, stored) && isDeepEqual(whole.run(stored), output)) return stored;
   }
-  return checkValue(root, value) || same(value, pruned(filled(value, output))) ? value : INVALID;
+  return checkValue(root, value) || isDeepEqual(value, pruned(mergeParsedFields(value, output)))
+    ? value
+    : INVALID;
 }
 
 /** Deep-merges the fields that parsing added (`output`) into `input`. With `cleaned`, parsed strings win too. */
-export function filled(input: unknown, output: unknown, cleaned = false): unknown {
+export function mergeParsedFields(input: unknown, output: unknown, cleaned = false): unknown {
   if (cleaned && typeof input === 'string' && typeof output === 'string') return output;
   if (input === undefined || input === output) return output;
   if (Array.isArray(input) && Array.isArray(output))
-    return input.map((item, index) => filled(item, output[index], cleaned));
+    return input.map((item, index) => mergeParsedFields(item, output[index], cleaned));
   if (!isRecord(input) || !isRecord(output)) return input;
   return Object.fromEntries(
     Object.keys({ ...input, ...output }).map((name) => [
       name,
-      filled(input[name], output[name], cleaned),
+      mergeParsedFields(input[name], output[name], cleaned),
     ]),
   );
 }

@@ -7,10 +7,10 @@ import { isJsonObject } from '../exact-json.ts';
 import type { Json } from '../exact-json.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
 import type { Finding, SchemaSource } from '../schema.ts';
-import { Budget } from './budget.ts';
+import { WorkBudget } from './budget.ts';
 import { compile } from './compile.ts';
 import { own, pathText, propertySchemas } from './node.ts';
-import type { Node } from './node.ts';
+import type { SchemaNode } from './node.ts';
 import { compilePattern } from './pattern.ts';
 import { findingOf, inside, mayMatch, tooComplex, validate, violation } from './validate.ts';
 import type { Violation } from './validate.ts';
@@ -19,10 +19,10 @@ import type { Violation } from './validate.ts';
 type Guard = (value: Json, kept: Json) => void;
 
 /** Creates a check that throws if a value, stripped of unknown properties, matches a different union branch. */
-export function branchGuard(writer: SchemaSource, readerText: string): Guard | undefined {
+export function unionBranchGuard(writer: SchemaSource, readerText: string): Guard | undefined {
   if (writer.text === readerText && writer.imports.length === 0) return undefined;
   if (![writer, ...writer.imports].some(({ text }) => /"(any|one)Of"/.test(text))) return undefined;
-  let root: Node;
+  let root: SchemaNode;
   try {
     root = compile(writer, { compilePattern }).root;
   } catch (error) {
@@ -33,7 +33,7 @@ export function branchGuard(writer: SchemaSource, readerText: string): Guard | u
   return (value, kept) => {
     let found: Violation | undefined;
     try {
-      found = mistaken(root, value, kept, new Budget());
+      found = mistaken(root, value, kept, new WorkBudget());
     } catch (error) {
       throw new PayloadError(tooComplex(error));
     }
@@ -42,7 +42,7 @@ export function branchGuard(writer: SchemaSource, readerText: string): Guard | u
 }
 
 /** Returns a check for records without a schema id. It warns the first time that an unknown property is stripped. */
-export function dropWarner(warn: (finding: Finding) => void): Guard {
+export function droppedFieldsWarner(warn: (finding: Finding) => void): Guard {
   let hasWarned = false;
   return (value, kept) => {
     const path = hasWarned ? undefined : lostName(value, kept);
@@ -56,7 +56,12 @@ export function dropWarner(warn: (finding: Finding) => void): Guard {
   };
 }
 
-function mistaken(node: Node, value: Json, kept: Json, budget: Budget): Violation | undefined {
+function mistaken(
+  node: SchemaNode,
+  value: Json,
+  kept: Json,
+  budget: WorkBudget,
+): Violation | undefined {
   budget.spend(1);
   if (lostName(value, kept) === undefined) return undefined;
   const applied = [...node.allOf];

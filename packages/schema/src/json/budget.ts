@@ -8,7 +8,7 @@ export class BudgetError extends Error {
 }
 
 /** Counts the work of a schema operation, such as a validation, and throws a `BudgetError` at the limit. */
-export class Budget {
+export class WorkBudget {
   spent = 0;
   #nesting = 0;
   readonly #stepsMax: number;

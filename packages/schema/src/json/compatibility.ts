@@ -14,16 +14,16 @@
 import { exactJsonText } from '../exact-json.ts';
 import type { Json } from '../exact-json.ts';
 import type { Finding } from '../schema.ts';
-import { Budget, BudgetError } from './budget.ts';
+import { WorkBudget, BudgetError } from './budget.ts';
 import { notesOf } from './derived/notes.ts';
 import { Equivalence } from './equivalence.ts';
 import {
   ALL_TYPES,
   ANY,
   NEVER,
-  Node,
+  SchemaNode,
   TYPES,
-  clipped,
+  clippedText,
   compareNumbers,
   conjunctsOf,
   isMultiple,
@@ -49,12 +49,20 @@ interface Reading {
   /** Whether the reader picks a union's first matching branch, even if a later one would keep more properties. */
   readonly takesFirstBranch?: boolean;
   /** A hook that can remove constraints from a subschema of the reader before it is compared with the writer's. */
-  readonly adapt?: (reader: Node, written: readonly Node[], budget: Budget) => Node;
+  readonly adapt?: (
+    reader: SchemaNode,
+    written: readonly SchemaNode[],
+    budget: WorkBudget,
+  ) => SchemaNode;
 }
 
-export function incompatibilities(reader: Node, writer: Node, reading: Reading = {}): Finding[] {
+export function incompatibilities(
+  reader: SchemaNode,
+  writer: SchemaNode,
+  reading: Reading = {},
+): Finding[] {
   try {
-    return new Proof(reading).run(reader, writer).map(findingOf);
+    return new CompatibilityCheck(reading).run(reader, writer).map(findingOf);
   } catch (error) {
     if (!(error instanceof BudgetError)) throw error;
     const message = `the schemas are too complex to compare: ${error.message}; simplify their unions, or set the subject's compatibility to NONE`;
@@ -64,13 +72,13 @@ export function incompatibilities(reader: Node, writer: Node, reading: Reading =
 
 /** The writer's side of a comparison: the values that match every schema in `parts` and none in `excluded`. */
 interface Writer {
-  readonly parts: readonly Node[];
+  readonly parts: readonly SchemaNode[];
   readonly types: number;
-  readonly excluded: readonly Node[];
+  readonly excluded: readonly SchemaNode[];
   /** The writer schema's `anyOf` and `oneOf` unions that have not yet been checked branch by branch. */
   readonly unions: readonly Union[];
   /** While we check one branch of a union in the writer's schema, this holds the branches listed before it. */
-  readonly earlier: readonly Node[];
+  readonly earlier: readonly SchemaNode[];
   /** Whether the writer's objects, including nested ones, are treated as allowing additional properties. */
   readonly isOpened?: boolean;
 }
@@ -82,9 +90,9 @@ const stricter = (what: string): Violation =>
   );
 
 /** Removes `additionalProperties: false` from a copy of the schema. Schemas with size limits stay unchanged. */
-const opened = (node: Node): Node =>
+const opened = (node: SchemaNode): SchemaNode =>
   node.additionalProperties === NEVER && node.bounds.length === 0
-    ? Object.assign(new Node(), node, { additionalProperties: undefined })
+    ? Object.assign(new SchemaNode(), node, { additionalProperties: undefined })
     : node;
 
 const openedWriter = (writer: Writer): Writer => ({
@@ -93,14 +101,14 @@ const openedWriter = (writer: Writer): Writer => ({
   isOpened: true,
 });
 
-const isStrict = ({ raw }: Node): boolean => notesOf(raw, 'strict').length > 0;
+const isStrict = ({ raw }: SchemaNode): boolean => notesOf(raw, 'strict').length > 0;
 
-class Proof {
+class CompatibilityCheck {
   readonly #reading: Reading;
-  readonly #budget: Budget;
+  readonly #budget: WorkBudget;
   readonly #equivalence: Equivalence;
   /** A second checker, which assumes that the reader keeps unknown properties instead of stripping them. */
-  readonly #lossless: Proof;
+  readonly #lossless: CompatibilityCheck;
   readonly #results = new Map<string, readonly Violation[]>();
   /**
    * The reader/writer schema pairs that count as compatible so far. A pair is added before it is
@@ -109,22 +117,22 @@ class Proof {
    */
   readonly #assumed: string[] = [];
 
-  constructor(reading: Reading, budget = new Budget(), equivalence = new Equivalence(budget)) {
+  constructor(reading: Reading, budget = new WorkBudget(), equivalence = new Equivalence(budget)) {
     this.#reading = reading;
     this.#budget = budget;
     this.#equivalence = equivalence;
     this.#lossless = reading.drops
-      ? new Proof({ ...reading, drops: false }, budget, equivalence)
+      ? new CompatibilityCheck({ ...reading, drops: false }, budget, equivalence)
       : this;
   }
 
-  run(reader: Node, writer: Node): readonly Violation[] {
+  run(reader: SchemaNode, writer: SchemaNode): readonly Violation[] {
     return this.#equivalence.holds(writer, reader)
       ? []
       : this.#prove(this.#and(EVERYTHING, [writer]), reader);
   }
 
-  #and(writer: Writer, nodes: readonly Node[], types = ALL_TYPES): Writer {
+  #and(writer: Writer, nodes: readonly SchemaNode[], types = ALL_TYPES): Writer {
     this.#budget.spend(20 + writer.excluded.length);
     const parts = conjunctsOf([...writer.parts, ...nodes], this.#budget);
     const result = {
@@ -142,7 +150,7 @@ class Proof {
     return result;
   }
 
-  #descend(step: string | number, written: readonly Node[], read: Node): Violation[] {
+  #descend(step: string | number, written: readonly SchemaNode[], read: SchemaNode): Violation[] {
     const reader = this.#equivalence.target(read);
     const nodes = written
       .filter((node) => node !== ANY)
@@ -164,11 +172,11 @@ class Proof {
     });
   }
 
-  #holds(writer: Writer, reader: Node): boolean {
+  #holds(writer: Writer, reader: SchemaNode): boolean {
     return this.#prove(writer, reader).length === 0;
   }
 
-  #prove(writer: Writer, reader: Node): Violation[] {
+  #prove(writer: Writer, reader: SchemaNode): Violation[] {
     this.#budget.spend(40 + 20 * writer.parts.length);
     if (reader === ANY || writer.types === 0) return [];
     const intricate =
@@ -195,7 +203,7 @@ class Proof {
     return [...found.values()];
   }
 
-  *#cases(writer: Writer, { keyword, branches }: Union, reader: Node): Iterable<Violation> {
+  *#cases(writer: Writer, { keyword, branches }: Union, reader: SchemaNode): Iterable<Violation> {
     for (const [index, branch] of branches.entries()) {
       const excluded =
         keyword === 'oneOf'
@@ -213,13 +221,13 @@ class Proof {
       const mayDrop =
         this.#reading.drops &&
         found.length > 0 &&
-        this.#staysApart(branch, branches.toSpliced(index, 1), reader);
+        this.#staysDistinct(branch, branches.toSpliced(index, 1), reader);
       yield* mayDrop ? this.#prove(one, reader) : found;
     }
   }
 
   /** Flattens the unions in these schemas, and returns the schemas that can match an object or an array. */
-  #containers(nodes: readonly Node[]): Node[] {
+  #containers(nodes: readonly SchemaNode[]): SchemaNode[] {
     return nodes.flatMap((each) => {
       const node = this.#equivalence.target(each);
       if (node.unions[0]) return this.#containers(node.unions[0].branches);
@@ -228,9 +236,9 @@ class Proof {
   }
 
   /** Whether a union's `branch` stays distinct from its other branches once unknown properties are stripped. */
-  #staysApart(branch: Node, others: readonly Node[], reader: Node): boolean {
+  #staysDistinct(branch: SchemaNode, others: readonly SchemaNode[], reader: SchemaNode): boolean {
     /** Whether property `name` tells the union branches `node` and `other` apart, and the reader requires it. */
-    const marks = (name: string, node: Node, other: Node): boolean => {
+    const marks = (name: string, node: SchemaNode, other: SchemaNode): boolean => {
       const writer = this.#and(EVERYTHING, [node]);
       const written = this.#and(EVERYTHING, this.#property(writer, name));
       return (
@@ -245,7 +253,8 @@ class Proof {
         )
       );
     };
-    const differ = (a: Node, b: Node): boolean => a.required.some((name) => marks(name, a, b));
+    const differ = (a: SchemaNode, b: SchemaNode): boolean =>
+      a.required.some((name) => marks(name, a, b));
     return this.#containers([branch]).every((node) =>
       this.#containers(others).every(
         (other) => (other.types & node.types) === 0 || differ(node, other) || differ(other, node),
@@ -274,16 +283,16 @@ class Proof {
    * Whether the reader's schema is certain to accept this value. We cannot test a `format` such as
    * "email" that has no `pattern`, so then the writer's schema must declare the same format.
    */
-  #accepts(reader: Node, value: Json, written: readonly Node[]): boolean {
+  #accepts(reader: SchemaNode, value: Json, written: readonly SchemaNode[]): boolean {
     if (validate(reader, value, this.#budget)) return false;
     if (!this.#reading.isTyped || typeof value !== 'string') return true;
     const { format, pattern, allOf, unions } = reader;
     if (format && !pattern && !written.some((part) => part.format === format)) return false;
-    const accepts = (node: Node): boolean => this.#accepts(node, value, written);
+    const accepts = (node: SchemaNode): boolean => this.#accepts(node, value, written);
     return allOf.every(accepts) && unions.every(({ branches }) => branches.some(accepts));
   }
 
-  *#keywords(writer: Writer, given: Node): Iterable<Violation> {
+  *#keywords(writer: Writer, given: SchemaNode): Iterable<Violation> {
     const { parts, types } = writer;
     const adapted = this.#reading.adapt?.(given, parts, this.#budget) ?? given;
     const reader = this.#reading.drops ? opened(adapted) : adapted;
@@ -293,7 +302,7 @@ class Proof {
       const text = exactJsonText(value);
       this.#budget.spend(text.length);
       yield violation(
-        `the writer allows ${clipped(text)}, but the reader does not; keep this value`,
+        `the writer allows ${clippedText(text)}, but the reader does not; keep this value`,
       );
     }
     if (values) return;
@@ -320,9 +329,9 @@ class Proof {
     if (types & TYPES.string) {
       // Brokers ignore `format`, but many consumers check it, so adding one is a breaking change.
       if (format && !parts.some((part) => part.format === format))
-        yield stricter(`the format ${clipped(format)}`);
+        yield stricter(`the format ${clippedText(format)}`);
       else if (pattern && !parts.some((part) => part.pattern?.source === pattern.source))
-        yield stricter(`the pattern ${clipped(pattern.source)}`);
+        yield stricter(`the pattern ${clippedText(pattern.source)}`);
     }
     if (types & TYPES.array) yield* this.#array(writer, reader);
     if (types & TYPES.object) yield* this.#object(writer, reader);
@@ -365,7 +374,7 @@ class Proof {
     });
   }
 
-  *#array(writer: Writer, reader: Node): Iterable<Violation> {
+  *#array(writer: Writer, reader: SchemaNode): Iterable<Violation> {
     const { parts } = writer;
     const atMost = (limit: number): boolean =>
       this.#implies(writer, {
@@ -397,7 +406,7 @@ class Proof {
       yield stricter('unique items');
     if (reader.contains === undefined) return;
     const { node, min, max } = reader.contains;
-    const follows = ({ contains }: Node): boolean =>
+    const follows = ({ contains }: SchemaNode): boolean =>
       contains !== undefined &&
       contains.min >= min &&
       contains.max <= max &&
@@ -407,7 +416,7 @@ class Proof {
     if (!parts.some(follows)) yield stricter('a "contains"');
   }
 
-  #property({ parts }: Writer, name: string): Node[] {
+  #property({ parts }: Writer, name: string): SchemaNode[] {
     this.#budget.spend(5 + 5 * parts.length);
     return parts.flatMap((part) =>
       part.propertyNames && validate(part.propertyNames, name, this.#budget)
@@ -416,7 +425,7 @@ class Proof {
     );
   }
 
-  #names(nodes: readonly Node[], of: (node: Node) => Iterable<string>): Set<string> {
+  #names(nodes: readonly SchemaNode[], of: (node: SchemaNode) => Iterable<string>): Set<string> {
     const names = new Set<string>();
     for (const node of nodes) {
       for (const name of of(node)) {
@@ -427,7 +436,7 @@ class Proof {
     return names;
   }
 
-  *#object(writer: Writer, reader: Node): Iterable<Violation> {
+  *#object(writer: Writer, reader: SchemaNode): Iterable<Violation> {
     const { parts } = writer;
     const required = this.#names(parts, (part) => part.required);
     for (const name of reader.required) {
@@ -491,7 +500,12 @@ class Proof {
   }
 
   /** Checks the compatibility of `additionalProperties`, or of the `patternProperties` entry with regex `source`. */
-  #otherProperties(writer: Writer, reader: Node, schema: Node, source?: string): Violation[] {
+  #otherProperties(
+    writer: Writer,
+    reader: SchemaNode,
+    schema: SchemaNode,
+    source?: string,
+  ): Violation[] {
     const covered = this.#names(source === undefined ? [reader] : [], (node) =>
       node.patternProperties.map(([each]) => each.source),
     );
@@ -532,7 +546,7 @@ class Proof {
         continue;
       }
       if (tags && keyword === 'anyOf' && this.#reading.takesFirstBranch)
-        yield* this.#overtaken(
+        yield* this.#reportShadowedBranches(
           writer,
           branches.filter((each) => mayMatch(each, tags, this.#budget)),
         );
@@ -550,7 +564,7 @@ class Proof {
   }
 
   /** Whether values of the `chosen` union branches never match the other branches, even with extra properties. */
-  #isTagged(chosen: readonly Node[], branches: readonly Node[]): boolean {
+  #isTagged(chosen: readonly SchemaNode[], branches: readonly SchemaNode[]): boolean {
     const others = this.#containers(branches.filter((each) => !chosen.includes(each)));
     return this.#containers(chosen).every((node) => {
       const kept = openedWriter(this.#and(EVERYTHING, [node]));
@@ -559,7 +573,7 @@ class Proof {
   }
 
   /** Reports objects that would lose properties because the reader parses them with too early a union branch. */
-  *#overtaken(writer: Writer, branches: readonly Node[]): Iterable<Violation> {
+  *#reportShadowedBranches(writer: Writer, branches: readonly SchemaNode[]): Iterable<Violation> {
     const possible = this.#containers(branches).filter(
       (each) => !this.#disjoint(writer, each, 0, true),
     );
@@ -570,7 +584,7 @@ class Proof {
     // Whether this branch of the reader's union could accept one of the writer's objects and strip
     // properties from it. Objects that an earlier branch of the writer's own union would have
     // parsed are left out.
-    const takesMore = (branch: Node): boolean =>
+    const takesMore = (branch: SchemaNode): boolean =>
       this.#lossless.#mayDrop(writer, branch) &&
       !this.#containers(writer.earlier).some((each) =>
         this.#holds(this.#and(writer, [opened(branch)]), isStrict(each) ? each : opened(each)),
@@ -583,7 +597,7 @@ class Proof {
   }
 
   /** Whether parsing one of the writer's objects with this union branch might strip some of its properties. */
-  #mayDrop(writer: Writer, branch: Node): boolean {
+  #mayDrop(writer: Writer, branch: SchemaNode): boolean {
     const closed = writer.parts.find(
       (part) => part.additionalProperties === NEVER && part.patternProperties.length === 0,
     );
@@ -610,12 +624,12 @@ class Proof {
     );
   }
 
-  #excludes({ excluded }: Writer, reader: Node): boolean {
+  #excludes({ excluded }: Writer, reader: SchemaNode): boolean {
     return excluded.some((node) => this.#equivalence.holds(node, reader));
   }
 
   /** Says whether it is certain that no value of the writer matches the reader. */
-  #disjoint(writer: Writer, given: Node, depth = 0, drops = this.#reading.drops): boolean {
+  #disjoint(writer: Writer, given: SchemaNode, depth = 0, drops = this.#reading.drops): boolean {
     const reader = drops ? opened(given) : given;
     this.#budget.spend(5 + 2 * writer.parts.length);
     const types = writer.types & reader.types;

@@ -13,13 +13,13 @@ import { DEPTH_MAX, IMPORTS_MAX, SCHEMA_BYTES_MAX, SOURCE_BYTES_MAX } from '../l
 import { SchemaError } from '../schema.ts';
 import type { ParseOptions, SchemaSource } from '../schema.ts';
 import type { SchemaDefinition } from '../typed-schema.ts';
-import { Budget, BudgetError } from './budget.ts';
+import { WorkBudget, BudgetError } from './budget.ts';
 import {
   ANY,
   NEVER,
-  Node,
+  SchemaNode,
   TYPES,
-  clipped,
+  clippedText,
   compareNumbers,
   conjunctsOf,
   isNumeric,
@@ -33,11 +33,11 @@ import type { Matcher, Pattern } from './node.ts';
 import { VALUES_MAX } from './payload.ts';
 
 interface Options extends ParseOptions {
-  readonly compilePattern: (source: string, budget: Budget) => Matcher;
+  readonly compilePattern: (source: string, budget: WorkBudget) => Matcher;
 }
 
 /** Compiles a JSON Schema and its references into nodes. Throws a `SchemaError` if it is invalid or too large. */
-export function compile(source: SchemaSource, options: Options): { root: Node; json: Json } {
+export function compile(source: SchemaSource, options: Options): { root: SchemaNode; json: Json } {
   const sizes = [source, ...source.imports].map(({ text }) => Buffer.byteLength(text));
   if (source.imports.length > IMPORTS_MAX)
     throw new SchemaError(`a schema may refer to at most ${IMPORTS_MAX} others`);
@@ -112,14 +112,14 @@ interface Scope {
 
 class Compiler {
   readonly #options: Options;
-  readonly #budget = new Budget();
-  readonly #nodes = new Map<JsonObject, Node>();
-  readonly #places = new Map<Node, Place>();
+  readonly #budget = new WorkBudget();
+  readonly #nodes = new Map<JsonObject, SchemaNode>();
+  readonly #places = new Map<SchemaNode, Place>();
   readonly #imports = new Map<string, Place>();
   readonly #resources = new Map<string, Set<Place>>();
-  readonly #references = new Map<Node, Place>();
+  readonly #references = new Map<SchemaNode, Place>();
   readonly #patterns = new Map<string, Pattern>();
-  readonly #heights = new Map<Node, number>([
+  readonly #heights = new Map<SchemaNode, number>([
     [ANY, 1],
     [NEVER, 1],
   ]);
@@ -128,7 +128,7 @@ class Compiler {
     this.#options = options;
   }
 
-  compile({ text, imports }: SchemaSource): { root: Node; json: Json } {
+  compile({ text, imports }: SchemaSource): { root: SchemaNode; json: Json } {
     const top = this.#document({ name: '', text }, ROOT_URI, 7);
     for (const each of imports) {
       const uri = resolveUri(each.name, top.scope.uri) ?? ROOT_URI;
@@ -161,7 +161,7 @@ class Compiler {
     this.#resources.set(uri, (this.#resources.get(uri) ?? new Set<Place>()).add(place));
   }
 
-  #node(place: Place): Node {
+  #node(place: Place): SchemaNode {
     const raw = place.value;
     this.#budget.spend(20);
     if (typeof raw === 'boolean') return raw ? ANY : NEVER;
@@ -169,7 +169,7 @@ class Compiler {
     let node = this.#nodes.get(raw);
     if (node !== undefined) return node;
     this.#budget.spend(130);
-    this.#nodes.set(raw, (node = new Node()));
+    this.#nodes.set(raw, (node = new SchemaNode()));
     this.#places.set(node, place);
     node.raw = raw;
     // Up to draft 7, `$ref` replaces all keywords beside it.
@@ -220,10 +220,10 @@ class Compiler {
   }
 
   /** Compiles a keyword that has subschemas, such as `allOf`. Other keywords go to `#assertion`. */
-  #applicator(node: Node, at: Place, parent: Place): void {
+  #applicator(node: SchemaNode, at: Place, parent: Place): void {
     const { key, value, scope } = at;
-    const list = (): Node[] => elements(at).map((each) => this.#node(each));
-    const sibling = (name: string): Node | undefined => {
+    const list = (): SchemaNode[] => elements(at).map((each) => this.#node(each));
+    const sibling = (name: string): SchemaNode | undefined => {
       const place = child(parent, name);
       return place && this.#node(place);
     };
@@ -309,7 +309,7 @@ class Compiler {
   }
 
   /** Compiles a JSON Schema keyword that has no subschemas, such as `minimum`. Unknown keywords are ignored. */
-  #assertion(node: Node, at: Place): void {
+  #assertion(node: SchemaNode, at: Place): void {
     const { key, value, scope } = at;
     const side = /min/i.test(key) ? 1 : -1;
     switch (key) {
@@ -320,7 +320,7 @@ class Compiler {
             TYPE_MASKS.get(each.value) ??
             fail(
               each,
-              `${clipped(exactJsonText(each.value))} is no type; use ${Object.keys(TYPES)
+              `${clippedText(exactJsonText(each.value))} is no type; use ${Object.keys(TYPES)
                 .map((name) => `"${name}"`)
                 .join(', ')}`,
             );
@@ -418,7 +418,7 @@ class Compiler {
 
   #resolve(at: Place): Place {
     const [address = '', encoded = ''] = textAt(at).split('#');
-    const quoted = JSON.stringify(clipped(textAt(at)));
+    const quoted = JSON.stringify(clippedText(textAt(at)));
     let target =
       address === ''
         ? at.scope.anchors.get('')
@@ -450,7 +450,7 @@ class Compiler {
   }
 
   /** Lists the subschemas of `allOf`, `anyOf`, `if` etc. in `node.inPlace`. Returns how deeply they nest. */
-  #link(node: Node, from: Place, depth: number): number {
+  #link(node: SchemaNode, from: Place, depth: number): number {
     const place = this.#places.get(node) ?? from;
     let height = this.#heights.get(node);
     if (height === 0)
@@ -476,9 +476,9 @@ class Compiler {
    * Rewrites `unevaluatedProperties` as `additionalProperties` where both mean the same, because
    * the compatibility check understands only the latter.
    */
-  #simplifyUnevaluated(node: Node): void {
+  #simplifyUnevaluated(node: SchemaNode): void {
     const parts = conjunctsOf([node], this.#budget);
-    const plain = (part: Node): boolean =>
+    const plain = (part: SchemaNode): boolean =>
       part.inPlace.length === part.allOf.length &&
       !part.additionalProperties &&
       (part === node || (!part.unevaluatedProperties && part.patternProperties.length === 0));
@@ -542,7 +542,8 @@ function interned(text: string): string {
 
 const textAt = (at: Place): string =>
   typeof at.value === 'string' ? at.value : fail(at, 'must be a string');
-const prefixOf = ({ name }: Scope['document']): string => (name === '' ? '' : `${clipped(name)}: `);
+const prefixOf = ({ name }: Scope['document']): string =>
+  name === '' ? '' : `${clippedText(name)}: `;
 
 function fail(place: Place, cause: string): never {
   const path = [];

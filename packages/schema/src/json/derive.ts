@@ -21,7 +21,7 @@ import { plainDigestOf } from './derived/versions.ts';
 import { isPreprocess, overrideZod } from './derived/zod.ts';
 import type { ZodOverride } from './derived/zod.ts';
 import { NEVER } from './node.ts';
-import type { Matcher, Node } from './node.ts';
+import type { Matcher, SchemaNode } from './node.ts';
 import type { StandardSchema } from './standard-schema.ts';
 
 type Options = Record<string, unknown>;
@@ -38,13 +38,13 @@ const COUNTS_UNITS = /((?<!\\)\.|\[\^[^\]]*\]|\\[DSW]\]?)[()*+?:]*([{.]|\[\^|\\[
 interface Derived {
   readonly text: string;
   /** The generated JSON Schema in compiled form. Producers validate the JSON that they write against it. */
-  readonly root: Node;
+  readonly root: SchemaNode;
   /** Consumers strip the properties that this JSON Schema does not allow, before they run the user's schema. */
-  readonly known: Node;
+  readonly known: SchemaNode;
 }
 
 /** Generates a JSON Schema from a zod, Valibot or ArkType schema. Throws a `SchemaError` if that is impossible. */
-export function derive(schema: StandardSchema): Derived {
+export function deriveJsonSchema(schema: StandardSchema): Derived {
   const { vendor } = schema['~standard'];
   let preprocesses = false;
   const override = (context: ZodOverride): void => {
@@ -110,7 +110,7 @@ function jsonSchemaOf(schema: StandardSchema, corrections?: Options): string {
   }
 }
 
-const compileOwn = (text: string, compilePattern = ownPattern): Node =>
+const compileOwn = (text: string, compilePattern = ownPattern): SchemaNode =>
   compile({ text, imports: [] }, { strict: true, compilePattern }).root;
 
 /** Compiles a pattern from the user's own schema. It is trusted, so a native, backtracking RegExp is fine. */

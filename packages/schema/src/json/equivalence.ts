@@ -1,39 +1,39 @@
-import type { Budget } from './budget.ts';
-import { ANY, Node, numberText } from './node.ts';
+import type { WorkBudget } from './budget.ts';
+import { ANY, SchemaNode, numberText } from './node.ts';
 
 /** A schema prepared for comparison: its constraints serialized as `text`, and its subschemas as `children`. */
 interface Shape {
   readonly text: string;
-  readonly children: readonly Node[];
+  readonly children: readonly SchemaNode[];
 }
 
 interface Pair {
-  readonly a: Node;
-  readonly b: Node;
+  readonly a: SchemaNode;
+  readonly b: SchemaNode;
   readonly parent: string | undefined;
 }
 
-const BARE_REFERENCE = Object.assign(new Node(), { allOf: [ANY] });
+const BARE_REFERENCE = Object.assign(new SchemaNode(), { allOf: [ANY] });
 
 /** Finds subschemas that differ only in annotations, also through references and cycles. */
 export class Equivalence {
-  readonly #budget: Budget;
-  readonly #ids = new Map<Node, number>();
-  readonly #shapes = new Map<Node, Shape>();
+  readonly #budget: WorkBudget;
+  readonly #ids = new Map<SchemaNode, number>();
+  readonly #shapes = new Map<SchemaNode, Shape>();
   readonly #known = new Map<string, boolean>();
 
-  constructor(budget: Budget) {
+  constructor(budget: WorkBudget) {
     this.#budget = budget;
   }
 
-  key(nodes: readonly Node[]): string {
+  key(nodes: readonly SchemaNode[]): string {
     this.#budget.spend(5 * nodes.length);
     return nodes
       .map((node) => this.#ids.get(node) ?? this.#ids.set(node, this.#ids.size).size - 1)
       .join();
   }
 
-  target(node: Node): Node {
+  target(node: SchemaNode): SchemaNode {
     this.#budget.spend(3);
     const [first] = node.allOf;
     return first && this.#shape(node).text === this.#shape(BARE_REFERENCE).text
@@ -41,7 +41,7 @@ export class Equivalence {
       : node;
   }
 
-  holds(first: Node, second: Node): boolean {
+  holds(first: SchemaNode, second: SchemaNode): boolean {
     const pairs = new Map<string, Pair>().set(this.key([first, second]), {
       a: first,
       b: second,
@@ -66,12 +66,12 @@ export class Equivalence {
     return true;
   }
 
-  #shape(node: Node): Shape {
+  #shape(node: SchemaNode): Shape {
     let shape = this.#shapes.get(node);
     if (shape !== undefined) return shape;
     this.#budget.spend(50);
-    const children: Node[] = [];
-    const slot = (child: Node | undefined): number => (child ? children.push(child) : 0);
+    const children: SchemaNode[] = [];
+    const slot = (child: SchemaNode | undefined): number => (child ? children.push(child) : 0);
     const text = JSON.stringify([
       [node.types, node.multipleOf, node.pattern?.source, node.format, node.uniqueItems],
       node.values && [...node.values.keys()].sort(),

@@ -9,8 +9,8 @@ import { pathText } from './node.ts';
 import { INVALID, mapMembers, memberOf, refusal } from './parts/part.ts';
 import type { Part, Path } from './parts/part.ts';
 import { isRecord } from './payload.ts';
-import { readingOf } from './readings.ts';
-import { same } from './same.ts';
+import { parseOriginOf } from './readings.ts';
+import { isDeepEqual } from './same.ts';
 
 const INPUTS_MAX = 1_000;
 const INPUT_LENGTH_MAX = 200;
@@ -26,8 +26,13 @@ interface Origin extends Forwarding {
 }
 
 /** Undoes the schema's transforms on a parsed value. Throws a `PayloadError` if that is impossible or ambiguous. */
-export function inputOf(part: Part, value: unknown, given: Origin, path: Path = []): unknown {
-  const reading = readingOf(value);
+export function undoTransforms(
+  part: Part,
+  value: unknown,
+  given: Origin,
+  path: Path = [],
+): unknown {
+  const reading = parseOriginOf(value);
   const from: Origin = reading
     ? { source: reading.input, kind: given.kind === 'output' ? 'output' : 'read' }
     : given;
@@ -36,20 +41,23 @@ export function inputOf(part: Part, value: unknown, given: Origin, path: Path = 
   if (shape.kind === 'container')
     return mapMembers(shape, value, (inner, member, step) => {
       const source = memberOf(from.source, step);
-      return inner ? inputOf(inner, member, { ...from, source }, [...path, step]) : member;
+      return inner ? undoTransforms(inner, member, { ...from, source }, [...path, step]) : member;
     });
   if (shape.kind === 'intersection')
-    return shape.sides.reduce<unknown>((input, side) => inputOf(side, input, from, path), value);
+    return shape.sides.reduce<unknown>(
+      (input, side) => undoTransforms(side, input, from, path),
+      value,
+    );
   if (from.kind === 'input') return fromInside(part, value, from, path);
 
   const asInput = part.run(value);
-  if (same(asInput, value)) return value;
+  if (isDeepEqual(asInput, value)) return value;
   const entry = asInput !== INVALID && from.kind !== 'output' && entryOf(path, value);
   if (entry && from.inputs?.has(entry)) {
     if (from.kind === 'derived' || from.isConstant?.(path)) return value;
     // The value equals the one that was consumed. If the user's code copied it, we must undo the
     // schema's transform; if it is a constant, we must not. We cannot tell which, so throw.
-    if (same(part.run(from.source), value)) throw refusal(path, AMBIGUOUS);
+    if (isDeepEqual(part.run(from.source), value)) throw refusal(path, AMBIGUOUS);
   }
   // Decide whether to search for JSON that the schema parses to exactly this value. One such case
   // is a field that the consumed record lacked and that got a default like `new Date()`. If we
@@ -57,7 +65,7 @@ export function inputOf(part: Part, value: unknown, given: Origin, path: Path = 
   const mayReverse = from.kind === 'output' || (from.source === undefined && asInput === INVALID);
   const reversed = mayReverse ? part.inputFor(value) : INVALID;
   if (reversed !== INVALID) return reversed;
-  if (from.kind !== 'derived' && same(part.run(from.source), value)) return from.source;
+  if (from.kind !== 'derived' && isDeepEqual(part.run(from.source), value)) return from.source;
 
   const inside = fromInside(part, value, from, path);
   if (from.kind === 'output' ? agrees(part.run(inside), value) : shape.kind === 'wrapper')
@@ -67,7 +75,7 @@ export function inputOf(part: Part, value: unknown, given: Origin, path: Path = 
   if (restored !== INVALID && (from.kind !== 'output' || agrees(part.run(restored), value))) {
     const output = part.run(inside);
     if (from.kind !== 'derived' || output === INVALID) return restored;
-    if (same(part.run(restored), output)) return inside;
+    if (isDeepEqual(part.run(restored), output)) return inside;
     if (!from.isConstant?.(path)) throw refusal(path, AMBIGUOUS);
   }
   if (entry && from.kind === 'derived' && from.inputs && from.inputs.size < INPUTS_MAX)
@@ -89,7 +97,7 @@ const entryOf = (path: Path, value: unknown): string | false => {
 };
 
 /** Finds a field whose value the schema's transform changes without changing its type, as from cents to euros. */
-export function conversionIn(
+export function findConvertedField(
   given: unknown,
   stored: unknown,
   output: unknown,
@@ -101,7 +109,7 @@ export function conversionIn(
     ? stored.keys()
     : Object.keys(isRecord(stored) ? stored : {})) {
     const at = (value: unknown): unknown => memberOf(value, step);
-    const found = conversionIn(at(given), at(stored), at(output), [...path, step]);
+    const found = findConvertedField(at(given), at(stored), at(output), [...path, step]);
     if (found) return found;
   }
   return undefined;
@@ -111,34 +119,34 @@ export function conversionIn(
 function fromInside(part: Part, value: unknown, from: Origin, path: Path): unknown {
   const { shape } = part;
   if (shape.kind === 'wrapper')
-    return shape.intercepts?.(value) ? value : inputOf(shape.inner, value, from, path);
+    return shape.intercepts?.(value) ? value : undoTransforms(shape.inner, value, from, path);
   if (typeof value !== 'object') return value;
   if (shape.kind === 'pipe') {
-    const passed = shape.next && inputOf(shape.next, value, from, path);
-    return passed && passed !== value ? passed : inputOf(shape.inner, value, from, path);
+    const passed = shape.next && undoTransforms(shape.next, value, from, path);
+    return passed && passed !== value ? passed : undoTransforms(shape.inner, value, from, path);
   }
   for (const option of shape.kind === 'union' ? shape.optionsFor(value) : []) {
     // Test if the value fits this union branch. Avoid the mode 'output', where a mismatch throws.
     const kind = from.kind === 'input' ? 'input' : 'read';
-    const input = inputOf(option, value, { ...from, kind }, path);
+    const input = undoTransforms(option, value, { ...from, kind }, path);
     if (option.run(input) === INVALID) continue;
-    return kind === from.kind ? input : inputOf(option, value, from, path);
+    return kind === from.kind ? input : undoTransforms(option, value, from, path);
   }
   return value;
 }
 
 /** Undoes a transform of a whole object, by restoring unmodified properties from the consumed JSON (`source`). */
 function overlaid(part: Part, value: unknown, changed: unknown, source: unknown): unknown {
-  if (same(part.run(source), value)) return source;
+  if (isDeepEqual(part.run(source), value)) return source;
   if (!isRecord(value) || !isRecord(changed) || !isRecord(source)) return INVALID;
   const read = part.run({ ...changed, ...source });
   if (!isRecord(read)) return INVALID;
-  const isKept = (name: string): boolean => same(read[name], value[name]);
+  const isKept = (name: string): boolean => isDeepEqual(read[name], value[name]);
   const kept = Object.entries(source).filter(([name]) => isKept(name));
   const input = { ...changed, ...Object.fromEntries(kept) };
   const output = part.run(input);
   const holds = (name: string): boolean =>
-    !isKept(name) || same(memberOf(output, name), value[name]);
+    !isKept(name) || isDeepEqual(memberOf(output, name), value[name]);
   return output !== INVALID && Object.keys(value).every(holds) ? input : INVALID;
 }
 
@@ -146,7 +154,7 @@ function overlaid(part: Part, value: unknown, changed: unknown, source: unknown)
 function agrees(output: unknown, value: unknown): boolean {
   if (Array.isArray(output) && Array.isArray(value))
     return output.length === value.length && value.every((item, at) => agrees(output[at], item));
-  if (!isRecord(output) || !isRecord(value)) return same(output, value);
+  if (!isRecord(output) || !isRecord(value)) return isDeepEqual(output, value);
   return Object.keys(output).every(
     (name) => value[name] === undefined || agrees(output[name], value[name]),
   );

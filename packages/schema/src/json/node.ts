@@ -1,7 +1,7 @@
-/** Defines `Node`, a compiled JSON Schema or subschema. It has the same structure for all JSON Schema drafts. */
+/** Defines `SchemaNode`, a compiled JSON Schema or subschema. It has the same structure for all JSON Schema drafts. */
 import { ExactNumber, decimalOf } from '../exact-json.ts';
 import type { Json, JsonObject } from '../exact-json.ts';
-import type { Budget } from './budget.ts';
+import type { WorkBudget } from './budget.ts';
 
 /** A bit mask for each JSON type. `number` has two bits: 4 for integers, and 8 for all other numbers. */
 export const TYPES = {
@@ -16,7 +16,7 @@ export const TYPES = {
 export const ALL_TYPES = 127;
 
 export type Numeric = number | ExactNumber;
-export type Matcher = (text: string, budget: Budget) => boolean;
+export type Matcher = (text: string, budget: WorkBudget) => boolean;
 export interface Pattern {
   readonly source: string;
   readonly matches: Matcher;
@@ -35,7 +35,7 @@ export interface Bound {
 const NONE: readonly never[] = [];
 const NO_NAMES: ReadonlyMap<string, never> = new Map<string, never>();
 
-export class Node {
+export class SchemaNode {
   raw: JsonObject = {};
   types: number = ALL_TYPES;
   /** The values of `enum` or `const`, by their `keyOf`. */
@@ -44,39 +44,39 @@ export class Node {
   multipleOf: Numeric | undefined;
   pattern: Pattern | undefined;
   format: string | undefined;
-  prefixItems: readonly Node[] = NONE;
-  items: Node | undefined;
+  prefixItems: readonly SchemaNode[] = NONE;
+  items: SchemaNode | undefined;
   uniqueItems = false;
-  contains: { node: Node; min: number; max: number; evaluates: boolean } | undefined;
-  unevaluatedItems: Node | undefined;
-  properties: ReadonlyMap<string, Node> = NO_NAMES;
+  contains: { node: SchemaNode; min: number; max: number; evaluates: boolean } | undefined;
+  unevaluatedItems: SchemaNode | undefined;
+  properties: ReadonlyMap<string, SchemaNode> = NO_NAMES;
   /** The properties that have one possible value. They tell the branches of a union apart. */
-  tags: readonly (readonly [string, Node])[] = NONE;
-  patternProperties: readonly (readonly [Pattern, Node])[] = NONE;
-  additionalProperties: Node | undefined;
-  unevaluatedProperties: Node | undefined;
-  propertyNames: Node | undefined;
+  tags: readonly (readonly [string, SchemaNode])[] = NONE;
+  patternProperties: readonly (readonly [Pattern, SchemaNode])[] = NONE;
+  additionalProperties: SchemaNode | undefined;
+  unevaluatedProperties: SchemaNode | undefined;
+  propertyNames: SchemaNode | undefined;
   required: readonly string[] = NONE;
-  dependencies: readonly (readonly [string, Node])[] = NONE;
+  dependencies: readonly (readonly [string, SchemaNode])[] = NONE;
   /** The subschemas that must all match, including the target of `$ref`. */
-  allOf: readonly Node[] = NONE;
+  allOf: readonly SchemaNode[] = NONE;
   unions: readonly Union[] = NONE;
-  not: Node | undefined;
-  condition: readonly [test: Node, then: Node, otherwise: Node] | undefined;
+  not: SchemaNode | undefined;
+  condition: readonly [test: SchemaNode, then: SchemaNode, otherwise: SchemaNode] | undefined;
   /** The subschemas that apply to the whole value, such as those of `allOf` or `if`, and not to its members. */
-  inPlace: readonly Node[] = NONE;
+  inPlace: readonly SchemaNode[] = NONE;
 }
 
 export interface Union {
   readonly keyword: 'anyOf' | 'oneOf';
-  readonly branches: readonly Node[];
+  readonly branches: readonly SchemaNode[];
 }
 
-export const ANY: Node = new Node();
-export const NEVER: Node = Object.assign(new Node(), { types: 0 });
+export const ANY: SchemaNode = new SchemaNode();
+export const NEVER: SchemaNode = Object.assign(new SchemaNode(), { types: 0 });
 
 /** Returns the given schemas, plus all schemas that they include through `allOf` or `$ref`, recursively. */
-export function conjunctsOf(nodes: readonly Node[], budget: Budget): Node[] {
+export function conjunctsOf(nodes: readonly SchemaNode[], budget: WorkBudget): SchemaNode[] {
   const all = new Set(nodes);
   for (const { allOf } of all) {
     budget.spend(3 + allOf.length);
@@ -86,7 +86,7 @@ export function conjunctsOf(nodes: readonly Node[], budget: Budget): Node[] {
 }
 
 /** Returns the schemas for property `name`, from `properties`, `patternProperties` or `additionalProperties`. */
-export function propertySchemas(node: Node, name: string, budget: Budget): Node[] {
+export function propertySchemas(node: SchemaNode, name: string, budget: WorkBudget): SchemaNode[] {
   budget.spend(2);
   const declared = node.properties.get(name);
   const found = declared === undefined ? [] : [declared];
@@ -98,7 +98,7 @@ export function propertySchemas(node: Node, name: string, budget: Budget): Node[
 export const own = (object: JsonObject, name: string): Json | undefined =>
   Object.hasOwn(object, name) ? object[name] : undefined;
 
-export function typeOf(value: Json, budget: Budget): number {
+export function typeOf(value: Json, budget: WorkBudget): number {
   if (typeof value === 'string') return TYPES.string;
   if (typeof value === 'number') return Number.isInteger(value) ? 4 : 8;
   if (typeof value === 'boolean') return TYPES.boolean;
@@ -115,7 +115,7 @@ const TYPE_TEXTS = Array.from({ length: ALL_TYPES + 1 }, (_, types) =>
 export const typesText = (types: number): string => TYPE_TEXTS[types] ?? '';
 
 /** Returns a string to use as a Map key for a value. Values that are equal in JSON Schema get the same string. */
-export function keyOf(value: Json, budget: Budget): string {
+export function keyOf(value: Json, budget: WorkBudget): string {
   let key: string;
   if (typeof value === 'string') key = `${value.length}"${value}`;
   else if (value === null || typeof value === 'boolean') key = String(value);
@@ -133,7 +133,7 @@ export function keyOf(value: Json, budget: Budget): string {
 }
 
 /** Lists an object's property names, except those whose value is `undefined`. */
-export function namesOf(object: JsonObject, budget: Budget): string[] {
+export function namesOf(object: JsonObject, budget: WorkBudget): string[] {
   const names = Object.keys(object);
   budget.spend(names.length * (names.length > 100 ? 12 : 1));
   return names.filter((name) => object[name] !== undefined);
@@ -145,7 +145,7 @@ export const numberText = (number: Numeric): string =>
   typeof number === 'number' ? String(number) : number.text;
 
 /** The result is negative if `a` is less than `b`, and zero if they are equal. */
-export function compareNumbers(a: Numeric, b: Numeric, budget: Budget): number {
+export function compareNumbers(a: Numeric, b: Numeric, budget: WorkBudget): number {
   if (typeof a === 'number' && typeof b === 'number') return a - b;
   const [x, y] = [decimal(a, budget), decimal(b, budget)];
   if (x.sign !== y.sign) return x.sign - y.sign;
@@ -153,7 +153,7 @@ export function compareNumbers(a: Numeric, b: Numeric, budget: Budget): number {
   return x.sign * (magnitude || Number(x.digits > y.digits) - Number(x.digits < y.digits));
 }
 
-export function isMultiple(value: Numeric, divisor: Numeric, budget: Budget): boolean {
+export function isMultiple(value: Numeric, divisor: Numeric, budget: WorkBudget): boolean {
   if (Number.isSafeInteger(value) && Number.isSafeInteger(divisor))
     return Number(value) % Number(divisor) === 0;
   const [x, y] = [decimal(value, budget), decimal(divisor, budget)];
@@ -165,12 +165,12 @@ export function isMultiple(value: Numeric, divisor: Numeric, budget: Budget): bo
   return zeros >= 0 && (BigInt(x.digits) * 10n ** BigInt(zeros)) % BigInt(y.digits) === 0n;
 }
 
-function decimal(number: Numeric, budget: Budget): ReturnType<typeof decimalOf> {
+function decimal(number: Numeric, budget: WorkBudget): ReturnType<typeof decimalOf> {
   budget.spend(10 + (typeof number === 'number' ? 0 : number.text.length >> 2));
   return decimalOf(number);
 }
 
-export const clipped = (text: string): string =>
+export const clippedText = (text: string): string =>
   text.length > 80 ? `${text.slice(0, 80)}…` : text;
 
 /** Writes a path as `items[2].price`. The step `*` stands for any property, and `[]` for any item. */
@@ -179,10 +179,10 @@ export const pathText = (path: readonly (string | number)[]): string =>
     .map((step, index) => {
       if (step === '[]') return step;
       if (typeof step === 'number') return `[${step}]`;
-      if (!/^[\p{L}\w$*@-]{1,80}$/u.test(step)) return `[${JSON.stringify(clipped(step))}]`;
+      if (!/^[\p{L}\w$*@-]{1,80}$/u.test(step)) return `[${JSON.stringify(clippedText(step))}]`;
       return index === 0 ? step : `.${step}`;
     })
     .join('');
 
-export const titleOf = ({ raw }: Node): string | undefined =>
+export const titleOf = ({ raw }: SchemaNode): string | undefined =>
   typeof raw['title'] === 'string' ? raw['title'] : undefined;

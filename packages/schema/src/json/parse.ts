@@ -8,7 +8,7 @@ import { reachable } from './derived/closed-form.ts';
 import { notesOf } from './derived/notes.ts';
 import { compareVersions } from './derived/versions.ts';
 import { titleOf } from './node.ts';
-import type { Node } from './node.ts';
+import type { SchemaNode } from './node.ts';
 import { compilePattern } from './pattern.ts';
 import { decode, payloadOfText } from './payload.ts';
 import { isSurelyValid } from './scan.ts';
@@ -29,7 +29,7 @@ export function parseJsonSchema(source: SchemaSource, options?: ParseOptions): S
 }
 
 /** Compiles a stricter schema, in which properties with a default like `Date.now()` are required. */
-function withoutComputedDefaults(source: SchemaSource): Node {
+function withoutComputedDefaults(source: SchemaSource): SchemaNode {
   const { root } = compile(source, { compilePattern });
   for (const node of reachable([root])) {
     const names = notesOf(node.raw, 'computed');
@@ -41,12 +41,12 @@ function withoutComputedDefaults(source: SchemaSource): Node {
 class JsonSchema implements Schema {
   readonly type = 'JSON';
   readonly canonical: string;
-  readonly #root: Node;
+  readonly #root: SchemaNode;
   readonly #json: Json;
   /** A stricter schema for `fromJson`. It requires the fields whose defaults only the user's code can compute. */
-  readonly #complete: Node | undefined;
+  readonly #complete: SchemaNode | undefined;
 
-  constructor(root: Node, json: Json, complete: Node | undefined) {
+  constructor(root: SchemaNode, json: Json, complete: SchemaNode | undefined) {
     this.#complete = complete;
     this.#root = root;
     this.#json = json;
@@ -104,7 +104,7 @@ class JsonSchema implements Schema {
     return canonicalJsonKey(this.#root, payload);
   }
 
-  #rootOf(other: Schema): Node {
+  #rootOf(other: Schema): SchemaNode {
     if (other instanceof JsonSchema) return other.#root;
     throw new SchemaError(`a JSON Schema cannot be compared with ${other.type}`);
   }

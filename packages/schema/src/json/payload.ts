@@ -6,7 +6,7 @@ import { DEPTH_MAX, PAYLOAD_BYTES_MAX } from '../limits.ts';
 import { PayloadError } from '../schema.ts';
 import type { Finding, Payload } from '../schema.ts';
 import { pathText } from './node.ts';
-import type { Node } from './node.ts';
+import type { SchemaNode } from './node.ts';
 import { check, findingOf, inside, violation } from './validate.ts';
 import type { Violation } from './validate.ts';
 
@@ -105,7 +105,7 @@ export function withDoubles(value: Json, path: (string | number)[] = []): unknow
 }
 
 /** Validates a JavaScript value. Returns a problem if JSON cannot represent it, or if it violates the schema. */
-export function checkValue(root: Node, value: unknown): Finding | undefined {
+export function checkValue(root: SchemaNode, value: unknown): Finding | undefined {
   const found = validateJson(value);
   return found ? findingOf(found) : check(root, value as Json);
 }

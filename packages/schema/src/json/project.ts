@@ -2,30 +2,30 @@
 import { isJsonObject, setOwn } from '../exact-json.ts';
 import type { Json, JsonObject } from '../exact-json.ts';
 import { PayloadError } from '../schema.ts';
-import { Budget } from './budget.ts';
+import { WorkBudget } from './budget.ts';
 import { notesOf } from './derived/notes.ts';
 import { NEVER, conjunctsOf, keyOf, namesOf, own, propertySchemas } from './node.ts';
-import type { Node } from './node.ts';
+import type { SchemaNode } from './node.ts';
 import { isRecord } from './payload.ts';
 import { mayMatch, tooComplex, validate } from './validate.ts';
 
 /** Strips the properties that `additionalProperties: false` forbids. It does not validate the result. */
-export function project(
-  root: Node,
+export function stripForbiddenProperties(
+  root: SchemaNode,
   value: Json,
   { defaults }: { readonly defaults: boolean },
 ): Json {
   try {
-    return projected(root, value, defaults, new Budget());
+    return projected(root, value, defaults, new WorkBudget());
   } catch (error) {
     throw new PayloadError(tooComplex(error));
   }
 }
 
-function projected(node: Node, value: Json, defaults: boolean, budget: Budget): Json {
+function projected(node: SchemaNode, value: Json, defaults: boolean, budget: WorkBudget): Json {
   budget.spend(1);
   if (typeof value !== 'object' || value === null) return value;
-  const into = (item: Json, schema: Node | undefined): Json =>
+  const into = (item: Json, schema: SchemaNode | undefined): Json =>
     schema ? projected(schema, item, defaults, budget) : item;
   budget.enter(1);
   let result = node.allOf.reduce(into, value);
@@ -59,7 +59,11 @@ function projected(node: Node, value: Json, defaults: boolean, budget: Budget): 
 }
 
 /** Picks the union branch that accepts the value with the least data stripped as unknown properties. */
-function bestBranch(branches: readonly Node[], value: Json, budget: Budget): Node | undefined {
+function bestBranch(
+  branches: readonly SchemaNode[],
+  value: Json,
+  budget: WorkBudget,
+): SchemaNode | undefined {
   let best = branches.find((branch) => !validate(branch, value, budget));
   let most = 0;
   for (const branch of best ? [] : branches) {
@@ -70,12 +74,12 @@ function bestBranch(branches: readonly Node[], value: Json, budget: Budget): Nod
   return best;
 }
 
-const mayEvaluate = (node: Node, name: string, budget: Budget): boolean =>
+const mayEvaluate = (node: SchemaNode, name: string, budget: WorkBudget): boolean =>
   propertySchemas(node, name, budget).length > 0 ||
   (node.unevaluatedProperties ?? NEVER) !== NEVER ||
   node.inPlace.some((each) => mayEvaluate(each, name, budget));
 
-function fillDefaults(node: Node, object: JsonObject, budget: Budget): void {
+function fillDefaults(node: SchemaNode, object: JsonObject, budget: WorkBudget): void {
   for (const [name, schema] of node.properties) {
     if (own(object, name) !== undefined) continue;
     const value = conjunctsOf([schema], budget).find(({ raw }) => 'default' in raw)?.raw['default'];

@@ -8,7 +8,7 @@ import { isRecord } from './payload.ts';
 
 export { memberOf };
 
-export interface Reading {
+export interface ParseOrigin {
   /** The value that the consumer got, after the schema's transforms and defaults. */
   readonly output: unknown;
   /** The JSON that the record holds, before the schema's transforms and defaults. */
@@ -23,28 +23,32 @@ export interface Reading {
 
 /** The key on `globalThis` under which all bundled copies of this module share one `readings` map. */
 const SHARED = Symbol.for('relevo.readings');
-const readings: WeakMap<object, Reading> = Reflect.get(globalThis, SHARED) ?? new WeakMap();
+const readings: WeakMap<object, ParseOrigin> = Reflect.get(globalThis, SHARED) ?? new WeakMap();
 Reflect.set(globalThis, SHARED, readings);
 
 let hasAmbiguous = false;
 /** Whether any schema in this process has changed a value but not its type, as from 500 (cents) to 5 (euros). */
-export const hasAmbiguousReadings = (): boolean => hasAmbiguous;
+export const hasAmbiguousTransforms = (): boolean => hasAmbiguous;
 
 const isObject = (value: unknown): value is object => typeof value === 'object' && value !== null;
 
 /** Returns the JSON input and output of an object that a schema has transformed, or undefined for other values. */
-export const readingOf = (value: unknown): Reading | undefined =>
+export const parseOriginOf = (value: unknown): ParseOrigin | undefined =>
   isObject(value) ? readings.get(value) : undefined;
 
 /** Whether the value is or contains an object that a schema has transformed. True if it is too deep to search. */
-export const hasReadings = (value: unknown, depth = 0): boolean =>
+export const hasParseOrigins = (value: unknown, depth = 0): boolean =>
   isObject(value) &&
   (depth > DEPTH_MAX ||
     readings.has(value) ||
-    Object.values(value).some((member) => hasReadings(member, depth + 1)));
+    Object.values(value).some((member) => hasParseOrigins(member, depth + 1)));
 
 /** Remembers that a schema parsed the JSON `input` into `output`. Returns undefined if parsing changed nothing. */
-export function noteReading(output: unknown, input: unknown, depth = 0): Reading | undefined {
+export function noteParseOrigin(
+  output: unknown,
+  input: unknown,
+  depth = 0,
+): ParseOrigin | undefined {
   if (output === input || depth > DEPTH_MAX) return undefined;
   let [differs, isConverted, keepsType] = [
     true,
@@ -56,7 +60,7 @@ export function noteReading(output: unknown, input: unknown, depth = 0): Reading
     isFilled = !Array.isArray(output) && !isRecord(output);
     differs = isConverted = keepsType = false;
     for (const name in output) {
-      const member = noteReading(memberOf(output, name), memberOf(input, name), depth + 1);
+      const member = noteParseOrigin(memberOf(output, name), memberOf(input, name), depth + 1);
       if (member === undefined) continue;
       differs = true;
       isConverted ||= member.isConverted;
@@ -73,7 +77,7 @@ export function noteReading(output: unknown, input: unknown, depth = 0): Reading
 }
 
 /** Associates `copy` with the JSON from which `original` was parsed, if that JSON is known. */
-export function copyReading(original: object, copy: object): void {
+export function copyParseOrigin(original: object, copy: object): void {
   const reading = readings.get(original);
   if (reading !== undefined) readings.set(copy, { ...reading, output: copy });
 }

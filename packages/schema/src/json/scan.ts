@@ -6,9 +6,9 @@
 import { Buffer, isUtf8 } from 'node:buffer';
 import type { Json } from '../exact-json.ts';
 import { DEPTH_MAX } from '../limits.ts';
-import { Budget, BudgetError } from './budget.ts';
+import { WorkBudget, BudgetError } from './budget.ts';
 import { ANY, TYPES } from './node.ts';
-import type { Node } from './node.ts';
+import type { SchemaNode } from './node.ts';
 import { VALUES_MAX } from './payload.ts';
 import { validate } from './validate.ts';
 
@@ -26,7 +26,7 @@ const WORDS = [true, false, null].map((value) => ({ value, bytes: Buffer.from(St
 interface Property {
   /** The property's name as JSON in UTF-8, including its quotes. */
   readonly bytes: Uint8Array;
-  readonly node: Node;
+  readonly node: SchemaNode;
   readonly requiredBit: number;
   /** The property that followed this one in the previous payload. Guessing the same order saves a map lookup. */
   next: Property | undefined;
@@ -36,9 +36,9 @@ interface Properties extends Pick<Property, 'next'> {
   readonly byName: ReadonlyMap<string, Property>;
 }
 
-const tables = new WeakMap<Node, Properties>();
+const tables = new WeakMap<SchemaNode, Properties>();
 
-export function isSurelyValid(root: Node, bytes: Uint8Array): boolean {
+export function isSurelyValid(root: SchemaNode, bytes: Uint8Array): boolean {
   if (bytes.length > VALUES_MAX || !isUtf8(bytes)) return false;
   try {
     return new Scanner(bytes).document(root);
@@ -50,18 +50,18 @@ export function isSurelyValid(root: Node, bytes: Uint8Array): boolean {
 
 class Scanner {
   readonly #bytes: Buffer;
-  readonly #budget = new Budget(STEPS_MAX);
+  readonly #budget = new WorkBudget(STEPS_MAX);
   #at = 0;
 
   constructor({ buffer, byteOffset, length }: Uint8Array) {
     this.#bytes = Buffer.from(buffer, byteOffset, length);
   }
 
-  document(root: Node): boolean {
+  document(root: SchemaNode): boolean {
     return this.#value(root, 0) && this.#peek() === undefined;
   }
 
-  #value(node: Node, depth: number): boolean {
+  #value(node: SchemaNode, depth: number): boolean {
     const first = this.#peek();
     const start = this.#at;
     const isPlain = node.values === undefined && node.bounds.length + node.inPlace.length === 0;
@@ -86,7 +86,7 @@ class Scanner {
     return this.#take(CLOSE_ARRAY);
   }
 
-  #object(node: Node, depth: number): boolean {
+  #object(node: SchemaNode, depth: number): boolean {
     const table = tables.get(node) ?? tableOf(node);
     let missing = (1 << node.required.length) - 1;
     let last: Pick<Property, 'next'> = table;
@@ -159,7 +159,7 @@ class Scanner {
       : undefined;
   }
 
-  #fits(node: Node, value: Json | undefined): boolean {
+  #fits(node: SchemaNode, value: Json | undefined): boolean {
     return value !== undefined && validate(node, value, this.#budget) === undefined;
   }
 
@@ -192,14 +192,14 @@ class Scanner {
 }
 
 /** Whether an array or object schema is simple enough to be validated on the raw bytes, without parsing them. */
-const isWalkable = (node: Node): boolean =>
+const isWalkable = (node: SchemaNode): boolean =>
   node.prefixItems.length + node.patternProperties.length === 0 &&
   node.required.length <= REQUIRED_MAX &&
   !node.uniqueItems &&
   (node.contains ?? node.propertyNames ?? node.unevaluatedItems ?? node.unevaluatedProperties) ===
     undefined;
 
-function tableOf(parent: Node): Properties {
+function tableOf(parent: SchemaNode): Properties {
   const byName = new Map<string, Property>();
   for (const [name, node] of parent.properties) {
     const at = parent.required.indexOf(name);

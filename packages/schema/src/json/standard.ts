@@ -8,13 +8,13 @@ import type { Json } from '../exact-json.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
 import type { Finding, Payload } from '../schema.ts';
 import type { TypedSchema } from '../typed-schema.ts';
-import { asSent, filled } from './as-sent.ts';
-import { branchGuard, dropWarner } from './branches.ts';
-import { derive } from './derive.ts';
-import { ASYNC, UNDECLARED } from './derived/refusals.ts';
-import { conversionIn, inputOf } from './forwarding.ts';
+import { jsonToWrite, mergeParsedFields } from './as-sent.ts';
+import { unionBranchGuard, droppedFieldsWarner } from './branches.ts';
+import { deriveJsonSchema } from './derive.ts';
+import { ASYNC, UNDECLARED_PROPERTY_ADVICE } from './derived/refusals.ts';
+import { findConvertedField, undoTransforms } from './forwarding.ts';
 import { pathText, titleOf } from './node.ts';
-import type { Node } from './node.ts';
+import type { SchemaNode } from './node.ts';
 import { arkPart } from './parts/arktype.ts';
 import type { ArkNode } from './parts/arktype.ts';
 import { INVALID, Part, asJson, attempt, refusal } from './parts/part.ts';
@@ -23,11 +23,11 @@ import { valibotPart } from './parts/valibot.ts';
 import { zodPart } from './parts/zod.ts';
 import type { ZodNode } from './parts/zod.ts';
 import { checkValue, decode, encode, isJsonValue, withDoubles } from './payload.ts';
-import { project } from './project.ts';
-import { hasReadings, noteReading } from './readings.ts';
-import { same } from './same.ts';
+import { stripForbiddenProperties } from './project.ts';
+import { hasParseOrigins, noteParseOrigin } from './readings.ts';
+import { isDeepEqual } from './same.ts';
 import type { Issue, Result, StandardSchema } from './standard-schema.ts';
-import { cleaned, computedField, withDefaults } from './stored-form.ts';
+import { applyIdempotentTransforms, findComputedDefault, withDefaults } from './stored-form.ts';
 import { NOT_ALLOWED } from './validate.ts';
 
 export type { StandardSchema };
@@ -44,9 +44,9 @@ export function standardSchema<In, Out>(
   schema: StandardSchema<In, Out>,
   warn?: (finding: Finding) => void,
 ): TypedSchema<In, Out> {
-  const { text, root, known } = derive(schema);
-  const pruned = (node: Node, value: unknown): Json =>
-    project(node, value as Json, { defaults: false });
+  const { text, root, known } = deriveJsonSchema(schema);
+  const pruned = (node: SchemaNode, value: unknown): Json =>
+    stripForbiddenProperties(node, value as Json, { defaults: false });
   const parse = (value: unknown): Out => {
     const result = run(schema, value);
     if (!result.issues) return result.value;
@@ -62,7 +62,7 @@ export function standardSchema<In, Out>(
   const isFaithful = (form: unknown, output: unknown): boolean =>
     form !== INVALID &&
     !checkValue(root, form) &&
-    same(whole.run(form), output) &&
+    isDeepEqual(whole.run(form), output) &&
     attempt((each) => withDefaults(whole, each), form) === form;
   const defaulted = (given: unknown): unknown => {
     try {
@@ -71,7 +71,7 @@ export function standardSchema<In, Out>(
       // We could not fill in the defaults one field at a time. Instead, parse the whole value with
       // the user's schema, and copy the defaults from the result.
       const output = parse(given);
-      const form = asSent(whole, root, given, output);
+      const form = jsonToWrite(whole, root, given, output);
       if (isFaithful(form, output)) return form;
       throw error;
     }
@@ -79,20 +79,20 @@ export function standardSchema<In, Out>(
   /** Copies defaults and normalized (say, trimmed) strings from the parsed `output` into the JSON to be written. */
   const completed = (stored: unknown, output: unknown): unknown => {
     for (const withStrings of [true, false]) {
-      const full = filled(stored, output, withStrings);
-      const form = same(full, stored) ? stored : attempt(asJson, pruned(root, full));
-      if (same(form, stored) || checkValue(root, stored)) return stored;
+      const full = mergeParsedFields(stored, output, withStrings);
+      const form = isDeepEqual(full, stored) ? stored : attempt(asJson, pruned(root, full));
+      if (isDeepEqual(form, stored) || checkValue(root, stored)) return stored;
       if (isFaithful(form, output)) return form;
     }
-    return same(whole.run(stored), output) ? stored : INVALID;
+    return isDeepEqual(whole.run(stored), output) ? stored : INVALID;
   };
   const storedForm = (value: unknown): unknown => {
-    const given = hasReadings(value) ? inputOf(whole, value, { kind: 'input' }) : value;
+    const given = hasParseOrigins(value) ? undoTransforms(whole, value, { kind: 'input' }) : value;
     const input = defaulted(given);
     const output = parse(input);
-    if (parts === undefined) return asSent(whole, root, input, output);
-    if (same(input, output) && isJsonValue(input)) return input;
-    const stored = cleaned(whole, input, output);
+    if (parts === undefined) return jsonToWrite(whole, root, input, output);
+    if (isDeepEqual(input, output) && isJsonValue(input)) return input;
+    const stored = applyIdempotentTransforms(whole, input, output);
     if (stored === input && !checkValue(root, input)) return completed(input, output);
     // ArkType keeps undeclared properties, but the registered schema forbids them, so strip them.
     const declared = checkValue(root, stored) ? pruned(root, stored) : stored;
@@ -100,14 +100,16 @@ export function standardSchema<In, Out>(
     // `declared` is the user's `input` after transforms like `trim`, and without unknown
     // properties. It is safe to write if consumers parse it to the same result as `input`. We also
     // accept it if even `input` parses differently each time, as with a random fallback value.
-    const isSafe = same(whole.run(declared), output) || !same(whole.run(input), output);
+    const isSafe =
+      isDeepEqual(whole.run(declared), output) || !isDeepEqual(whole.run(input), output);
     return completed(isSafe ? declared : input, output);
   };
   const checked = (stored: unknown): Payload => {
     if (stored === INVALID) throw refusal([], COMPUTED_DEFAULT);
     const finding = checkValue(root, stored);
     if (!finding) return encode(stored);
-    const advice = finding.message === NOT_ALLOWED && UNDECLARED[schema['~standard'].vendor];
+    const advice =
+      finding.message === NOT_ALLOWED && UNDECLARED_PROPERTY_ADVICE[schema['~standard'].vendor];
     throw new PayloadError(advice ? { ...finding, message: `${NOT_ALLOWED}; ${advice}` } : finding);
   };
   return {
@@ -116,29 +118,31 @@ export function standardSchema<In, Out>(
     recordName: titleOf(root),
     encode: (value) => checked(storedForm(value)),
     encodeAsSent(key) {
-      const input = inputOf(whole, key, { kind: 'input' });
-      const stored = asSent(whole, root, input, parse(input));
+      const input = undoTransforms(whole, key, { kind: 'input' });
+      const stored = jsonToWrite(whole, root, input, parse(input));
       return checkValue(root, stored) ? checked(storedForm(input)) : encode(stored);
     },
-    inputOf: (value, from) => inputOf(whole, value, { ...from, inputs }),
+    inputOf: (value, from) => undoTransforms(whole, value, { ...from, inputs }),
     conversionOf(value, payload) {
       const stored = payload ? withDoubles(decode(payload).value) : value;
       const output = whole.run(stored);
-      const found = conversionIn(value, stored, output);
+      const found = findConvertedField(value, stored, output);
       // The schema changes a field. Check again after applying idempotent transforms such as
       // `trim`: running those twice is harmless, so they should not be reported.
-      return found && !payload ? conversionIn(value, storedForm(value), output) : found;
+      return found && !payload ? findConvertedField(value, storedForm(value), output) : found;
     },
     reader(writer, onDropped) {
-      const guard = writer ? branchGuard(writer, text) : onDropped && dropWarner(onDropped);
+      const guard = writer
+        ? unionBranchGuard(writer, text)
+        : onDropped && droppedFieldsWarner(onDropped);
       return (payload) => {
         const { value, exact } = decode(payload);
         const kept = pruned(known, value);
         guard?.(value, known === root || !writer ? kept : pruned(root, value));
         const input = exact ? withDoubles(kept) : kept;
         const output = parse(input);
-        if (noteReading(output, input)?.isFilled && warn && !computed) {
-          computed = computedField(whole, input);
+        if (noteParseOrigin(output, input)?.isFilled && warn && !computed) {
+          computed = findComputedDefault(whole, input);
           if (computed) warn({ path: pathText(computed), message: READERS_DEFAULT });
         }
         return output;

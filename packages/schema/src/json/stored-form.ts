@@ -6,7 +6,7 @@ import { types } from 'node:util';
 import { INVALID, mapMembers, memberOf, refusal } from './parts/part.ts';
 import type { Part, Path } from './parts/part.ts';
 import { isJsonValue, isRecord } from './payload.ts';
-import { same } from './same.ts';
+import { isDeepEqual } from './same.ts';
 
 /** The pause between two test calls of a default function, so that one like `Date.now()` gives different values. */
 const CLOCK_TICK_MS = 2;
@@ -23,7 +23,7 @@ interface Hooks {
 }
 
 /** Finds a missing field whose default is computed: it is a recent date, or differs between two calls. */
-export function computedField(whole: Part, input: unknown): Path | undefined {
+export function findComputedDefault(whole: Part, input: unknown): Path | undefined {
   let found: Path | undefined;
   const onAbsent: Hooks['onAbsent'] = (part, value, path) => {
     const output = part.run(value);
@@ -74,7 +74,7 @@ export function withDefaults(
       if (filled === value || chosen(options, filled) === option) return filled;
       // With its defaults filled in, the value matches a different branch of the union. That is
       // acceptable only if both branches give the same result.
-      return same(part.run(filled), option?.run(filled))
+      return isDeepEqual(part.run(filled), option?.run(filled))
         ? filled
         : leftToReaders(part, value, path);
     }
@@ -90,7 +90,7 @@ export function withDefaults(
       // Find a value that the first schema parses to `wanted`. Try JSON text too, in case the first
       // schema calls `JSON.parse`.
       const input = [wanted, isJsonValue(wanted) && JSON.stringify(wanted)].find((each) =>
-        same(shape.inner.run(each), wanted),
+        isDeepEqual(shape.inner.run(each), wanted),
       );
       return input === undefined ? leftToReaders(part, filled, path) : input;
     }
@@ -98,7 +98,12 @@ export function withDefaults(
 }
 
 /** Applies the schema's idempotent transforms, such as `trim`, to `value`. `output` is `part.run(value)`. */
-export function cleaned(part: Part, value: unknown, output: unknown, path: Path = []): unknown {
+export function applyIdempotentTransforms(
+  part: Part,
+  value: unknown,
+  output: unknown,
+  path: Path = [],
+): unknown {
   if (output === INVALID) return value;
   const { shape } = part;
   switch (shape.kind) {
@@ -111,26 +116,31 @@ export function cleaned(part: Part, value: unknown, output: unknown, path: Path 
         if (result === undefined && (inner === undefined || member === undefined)) return undefined;
         if (inner === undefined || inner.shape.kind === 'leaf')
           return inner && result !== undefined ? settled(inner, member, result) : member;
-        const stored = cleaned(inner, member, result, [...path, step]);
+        const stored = applyIdempotentTransforms(inner, member, result, [...path, step]);
         return stored === undefined ? leftToReaders(inner, stored, [...path, step]) : stored;
       });
     case 'wrapper':
-      return shape.intercepts?.(value) ? value : cleaned(shape.inner, value, output, path);
+      return shape.intercepts?.(value)
+        ? value
+        : applyIdempotentTransforms(shape.inner, value, output, path);
     case 'union': {
       const option = chosen(shape.optionsFor(value), value);
-      const stored = option ? cleaned(option, value, output, path) : value;
-      return stored === value || same(part.run(stored), output) ? stored : value;
+      const stored = option ? applyIdempotentTransforms(option, value, output, path) : value;
+      return stored === value || isDeepEqual(part.run(stored), output) ? stored : value;
     }
     case 'intersection':
-      return shape.sides.reduce((stored, side) => cleaned(side, stored, output, path), value);
+      return shape.sides.reduce(
+        (stored, side) => applyIdempotentTransforms(side, stored, output, path),
+        value,
+      );
     case 'pipe': {
       const { inner, next } = shape;
       const input = settled(part, value, output);
       const passed = inner.run(input);
-      const stored = cleaned(inner, input, passed, path);
-      if (next === undefined || !same(stored, passed)) return stored;
-      const further = cleaned(next, passed, next.run(passed), path);
-      return same(inner.run(further), further) ? further : stored;
+      const stored = applyIdempotentTransforms(inner, input, passed, path);
+      if (next === undefined || !isDeepEqual(stored, passed)) return stored;
+      const further = applyIdempotentTransforms(next, passed, next.run(passed), path);
+      return isDeepEqual(inner.run(further), further) ? further : stored;
     }
   }
 }
@@ -144,7 +154,8 @@ function settled(part: Part, value: unknown, output: unknown): unknown {
     const input = output === undefined ? INVALID : part.inputFor(output);
     return input === INVALID ? value : input;
   }
-  if (same(value, output) || !isJsonValue(output) || !same(part.run(output), output)) return value;
+  if (isDeepEqual(value, output) || !isJsonValue(output) || !isDeepEqual(part.run(output), output))
+    return value;
   // Write the parsed value only if it lacks no defaults, which consumers might compute differently.
   return withDefaults(part, output) === output ? output : value;
 }
@@ -159,10 +170,10 @@ function withInherited(value: unknown, names: Path): unknown {
 /** Parses `input` twice and compares the results, to tell a constant default from one like `Date.now()`. */
 function isConstant(part: Part, input: unknown): boolean {
   const known = constants.get(part);
-  const output = known && same(known.input, input) ? known.output : part.run(input);
+  const output = known && isDeepEqual(known.input, input) ? known.output : part.run(input);
   const isNew = known === undefined;
   if (isNew) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, CLOCK_TICK_MS);
-  if (!same(part.run(input), output)) return false;
+  if (!isDeepEqual(part.run(input), output)) return false;
   // Only a primitive input is remembered, because the caller could mutate an object.
   constants.set(part, { input: Object(input) === input ? INVALID : input, output });
   return true;

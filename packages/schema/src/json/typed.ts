@@ -2,12 +2,12 @@
 import { exactJsonText } from '../exact-json.ts';
 import { PayloadError } from '../schema.ts';
 import type { SchemaDefinition, TypedSchema } from '../typed-schema.ts';
-import { branchGuard, dropWarner } from './branches.ts';
+import { unionBranchGuard, droppedFieldsWarner } from './branches.ts';
 import { compile, sourceOf } from './compile.ts';
 import { titleOf } from './node.ts';
 import { compilePattern } from './pattern.ts';
 import { checkValue, decode, encode, withDoubles } from './payload.ts';
-import { project } from './project.ts';
+import { stripForbiddenProperties } from './project.ts';
 import { check } from './validate.ts';
 
 /** Another schema, which `$ref` can refer to by `name`. Its registry `subject` defaults to that name. */
@@ -52,16 +52,21 @@ export function jsonSchema<T = unknown>(
     },
     reader(writer, onDropped) {
       const guard = writer
-        ? branchGuard(writer, definition.text)
-        : onDropped && dropWarner(onDropped);
+        ? unionBranchGuard(writer, definition.text)
+        : onDropped && droppedFieldsWarner(onDropped);
       return (payload) => {
         const { value } = decode(payload);
-        const filled = project(root, value, { defaults: true });
-        guard?.(value, writer ? project(root, value, { defaults: false }) : filled);
+        const filled = stripForbiddenProperties(root, value, { defaults: true });
+        guard?.(
+          value,
+          writer ? stripForbiddenProperties(root, value, { defaults: false }) : filled,
+        );
         const finding = check(root, filled);
         if (!finding) return withDoubles(filled) as T;
         // Retry without defaults, which can break a rule such as "oneOf" or "maxProperties".
-        const plain = check(root, value) ? project(root, value, { defaults: false }) : value;
+        const plain = check(root, value)
+          ? stripForbiddenProperties(root, value, { defaults: false })
+          : value;
         if (check(root, plain)) throw new PayloadError(finding);
         return withDoubles(plain) as T;
       };

@@ -3,7 +3,7 @@ import { ExactNumber, isJsonObject } from '../exact-json.ts';
 import type { Json } from '../exact-json.ts';
 import type { GeneratedCode, SchemaDefinition } from '../typed-schema.ts';
 import { ALL_TYPES, ANY, NEVER, TYPES } from './node.ts';
-import type { Node } from './node.ts';
+import type { SchemaNode } from './node.ts';
 import { compile, sourceOf } from './compile.ts';
 import { compilePattern } from './pattern.ts';
 
@@ -37,10 +37,10 @@ export function generateJsonSchema(name: string, definition: SchemaDefinition): 
 class TypeWriter {
   readonly #prefix: string;
   /** The TypeScript names of the root and of each `$ref` target. Recursive types need them. */
-  readonly #names = new Map<Node, string>();
+  readonly #names = new Map<SchemaNode, string>();
   readonly #taken = new Set<string>();
 
-  constructor(name: string, root: Node) {
+  constructor(name: string, root: SchemaNode) {
     this.#prefix = name;
     this.#names.set(root, name);
   }
@@ -53,7 +53,7 @@ class TypeWriter {
     );
   }
 
-  #named(node: Node, reference: string): string {
+  #named(node: SchemaNode, reference: string): string {
     let name = this.#names.get(node);
     if (name !== undefined) return name;
     name = `${this.#prefix}_${reference
@@ -66,7 +66,7 @@ class TypeWriter {
     return name;
   }
 
-  #type(node: Node, indent: string, allowed = ALL_TYPES): string {
+  #type(node: SchemaNode, indent: string, allowed = ALL_TYPES): string {
     if (node.values) return union([...node.values.values()].map(literal));
     const types = node.types & allowed;
     const reference = node.raw['$ref'];
@@ -93,7 +93,7 @@ class TypeWriter {
     return parts.length > 1 ? parts.map(grouped).join(' & ') : (parts[0] ?? 'unknown');
   }
 
-  #array({ prefixItems, items = ANY, bounds }: Node, indent: string): string {
+  #array({ prefixItems, items = ANY, bounds }: SchemaNode, indent: string): string {
     const rest = `${grouped(this.#type(items, indent))}[]`;
     if (prefixItems.length === 0) return rest;
     const min = Number(bounds.find(({ keyword }) => keyword === 'minItems')?.limit ?? 0);
@@ -103,7 +103,7 @@ class TypeWriter {
     return `[${[...first, ...(items === NEVER ? [] : [`...${rest}`])].join(', ')}]`;
   }
 
-  #object(node: Node, outer: string): string {
+  #object(node: SchemaNode, outer: string): string {
     const indent = `${outer}  `;
     const required = new Set(node.required);
     const lines = [...new Set([...node.properties.keys(), ...required])].map((name) => {
@@ -139,7 +139,7 @@ function literal(value: Json): string {
 }
 
 /** Turns `description` into a doc comment, escaped so that it can neither end it nor be a compiler directive. */
-function comment({ raw: { description } }: Node, indent: string): string {
+function comment({ raw: { description } }: SchemaNode, indent: string): string {
   if (typeof description !== 'string') return '';
   return `${indent}/** ${description.replace(/\s+/g, ' ').replaceAll('*/', '*\\/').replaceAll('@', '\\@')} */\n`;
 }

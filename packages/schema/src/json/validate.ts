@@ -2,12 +2,12 @@
 import { isJsonObject } from '../exact-json.ts';
 import type { Json, JsonObject } from '../exact-json.ts';
 import type { Finding } from '../schema.ts';
-import { Budget, BudgetError } from './budget.ts';
+import { WorkBudget, BudgetError } from './budget.ts';
 import { notesOf } from './derived/notes.ts';
 import {
   NEVER,
   TYPES,
-  clipped,
+  clippedText,
   compareNumbers,
   isMultiple,
   isNumeric,
@@ -20,7 +20,7 @@ import {
   typeOf,
   typesText,
 } from './node.ts';
-import type { Bound, Node, Union } from './node.ts';
+import type { Bound, SchemaNode, Union } from './node.ts';
 
 /** A validation failure. Its path is in reverse order, because it grows as the recursion unwinds. */
 export interface Violation {
@@ -53,9 +53,9 @@ export function tooComplex(error: unknown): Finding {
   };
 }
 
-export function check(root: Node, value: Json): Finding | undefined {
+export function check(root: SchemaNode, value: Json): Finding | undefined {
   try {
-    const found = validate(root, value, new Budget());
+    const found = validate(root, value, new WorkBudget());
     return found && findingOf(found);
   } catch (error) {
     return tooComplex(error);
@@ -63,9 +63,9 @@ export function check(root: Node, value: Json): Finding | undefined {
 }
 
 export function validate(
-  node: Node,
+  node: SchemaNode,
   value: Json,
-  budget: Budget,
+  budget: WorkBudget,
   outer?: Evaluated,
 ): Violation | undefined {
   budget.spend(2);
@@ -92,8 +92,8 @@ export function validate(
   ) {
     return violation(
       node.format
-        ? `is no valid ${clipped(node.format)}`
-        : `does not match the pattern ${clipped(node.pattern.source)}`,
+        ? `is no valid ${clippedText(node.format)}`
+        : `does not match the pattern ${clippedText(node.pattern.source)}`,
     );
   }
   if (
@@ -118,7 +118,7 @@ export function validate(
 }
 
 /** A quick test that rules out a union's branch by its type and its constant properties alone. */
-export function mayMatch(node: Node, value: Json, budget: Budget): boolean {
+export function mayMatch(node: SchemaNode, value: Json, budget: WorkBudget): boolean {
   budget.spend(1 + node.tags.length);
   if ((node.types & typeOf(value, budget)) === 0) return false;
   for (const [name, tag] of node.tags) {
@@ -137,7 +137,7 @@ const wrongType = (expected: number, type: number): Violation =>
  * Retries a failed `minLength` or `multipleOf` check with the looser rules of libraries like zod.
  * They count an emoji as two characters, and tolerate floating-point rounding errors.
  */
-function passesInexactly({ raw }: Node, keyword: string, value: Json): boolean {
+function passesInexactly({ raw }: SchemaNode, keyword: string, value: Json): boolean {
   if (!notesOf(raw, 'inexact').includes(keyword)) return false;
   if (typeof value === 'string') return value.length >= Number(raw[keyword]);
   const ratio = Number(value) / Number(raw[keyword]);
@@ -145,13 +145,13 @@ function passesInexactly({ raw }: Node, keyword: string, value: Json): boolean {
 }
 
 /** Matches the pattern again with one character for each UTF-16 unit, as a RegExp without the flag `u` does. */
-function passesInUnits({ raw, pattern }: Node, text: string, budget: Budget): boolean {
+function passesInUnits({ raw, pattern }: SchemaNode, text: string, budget: WorkBudget): boolean {
   if (!pattern || !notesOf(raw, 'inexact').includes('pattern')) return false;
   budget.spend(text.length);
   return pattern.matches(text.replace(/[\ud800-\udfff]/g, '\ud83d'), budget);
 }
 
-function isWithin({ limit, side, exclusive }: Bound, value: Json, budget: Budget): boolean {
+function isWithin({ limit, side, exclusive }: Bound, value: Json, budget: WorkBudget): boolean {
   if (typeof value === 'number' && typeof limit === 'number' && value !== limit)
     return value > limit === side > 0;
   let size = isNumeric(value) ? value : 0;
@@ -170,9 +170,9 @@ function isWithin({ limit, side, exclusive }: Bound, value: Json, budget: Budget
 }
 
 function validateInPlace(
-  node: Node,
+  node: SchemaNode,
   value: Json,
-  budget: Budget,
+  budget: WorkBudget,
   seen: Evaluated,
 ): Violation | undefined {
   let found: Violation | undefined;
@@ -194,7 +194,7 @@ function validateInPlace(
 function validateUnion(
   { keyword, branches }: Union,
   value: Json,
-  budget: Budget,
+  budget: WorkBudget,
   seen: Evaluated,
 ): Violation | undefined {
   let matched = false;
@@ -223,9 +223,9 @@ function validateUnion(
 }
 
 function validateArray(
-  node: Node,
+  node: SchemaNode,
   items: Json[],
-  budget: Budget,
+  budget: WorkBudget,
   seen: Evaluated,
 ): Violation | undefined {
   const { contains } = node;
@@ -253,9 +253,9 @@ function validateArray(
 }
 
 function validateObject(
-  node: Node,
+  node: SchemaNode,
   object: JsonObject,
-  budget: Budget,
+  budget: WorkBudget,
   seen: Evaluated,
 ): Violation | undefined {
   const { required } = node;

@@ -2,29 +2,29 @@
 import { exactJsonText } from '../exact-json.ts';
 import { findingText } from '../schema.ts';
 import type { Finding } from '../schema.ts';
-import { Budget, BudgetError } from './budget.ts';
+import { WorkBudget, BudgetError } from './budget.ts';
 import { Equivalence } from './equivalence.ts';
-import { clipped, conjunctsOf, keyOf, pathText } from './node.ts';
-import type { Node } from './node.ts';
+import { clippedText, conjunctsOf, keyOf, pathText } from './node.ts';
+import type { SchemaNode } from './node.ts';
 
 const WARNINGS_MAX = 20;
 /** The keywords that change what a value means. Kafka Connect keeps a decimal's scale in `connect.parameters`. */
 const MEANINGS = ['default', 'contentEncoding', 'contentMediaType', 'connect.parameters'];
 
-export function warnings(reader: Node, writer: Node): Finding[] {
-  const budget = new Budget();
+export function warnings(reader: SchemaNode, writer: SchemaNode): Finding[] {
+  const budget = new WorkBudget();
   const found: Finding[] = [];
   const equivalence = new Equivalence(budget);
-  const visited = new Map<Node, Set<Node>>();
-  const queue: [Node, Node, (string | number)[]][] = [];
+  const visited = new Map<SchemaNode, Set<SchemaNode>>();
+  const queue: [SchemaNode, SchemaNode, (string | number)[]][] = [];
   const visit = (
-    read: Node | undefined,
-    written: Node | undefined,
+    read: SchemaNode | undefined,
+    written: SchemaNode | undefined,
     path: (string | number)[],
   ): void => {
     budget.spend(10 + path.length);
     if (!read || !written || visited.get(read)?.has(written)) return;
-    visited.set(read, (visited.get(read) ?? new Set<Node>()).add(written));
+    visited.set(read, (visited.get(read) ?? new Set<SchemaNode>()).add(written));
     queue.push([read, written, path]);
   };
   try {
@@ -38,7 +38,7 @@ export function warnings(reader: Node, writer: Node): Finding[] {
         if (a === undefined || b === undefined || keyOf(a, budget) === keyOf(b, budget)) continue;
         found.push({
           path: pathText(path),
-          message: `"${keyword}" changes from ${clipped(exactJsonText(a))} to ${clipped(exactJsonText(b))}, so old records are read with another meaning; use a new property`,
+          message: `"${keyword}" changes from ${clippedText(exactJsonText(a))} to ${clippedText(exactJsonText(b))}, so old records are read with another meaning; use a new property`,
         });
       }
       // Follow references, so that a definition that many properties share is compared once.
@@ -68,7 +68,7 @@ export function warnings(reader: Node, writer: Node): Finding[] {
       }));
       for (const branch of before.branches ?? (now.branches ? [written] : [])) {
         const old = summaryOf(branch, budget);
-        let [best, most]: [Node | undefined, number] = [undefined, -Infinity];
+        let [best, most]: [SchemaNode | undefined, number] = [undefined, -Infinity];
         for (const { node, types, tags, properties } of candidates) {
           budget.spend(2 + (tags.length >> 6));
           if ((types & old.types) === 0 || tags !== old.tags) continue;
@@ -91,7 +91,7 @@ export function warnings(reader: Node, writer: Node): Finding[] {
   return [...new Map(found.map((each) => [findingText(each), each])).values()];
 }
 
-function summaryOf(node: Node, budget: Budget) {
+function summaryOf(node: SchemaNode, budget: WorkBudget) {
   const parts = conjunctsOf([node], budget);
   const properties = parts.flatMap((part) => [...part.properties]);
   budget.spend(40 * parts.length + 8 * properties.length);

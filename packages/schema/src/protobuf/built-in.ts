@@ -22,7 +22,7 @@ const uses = (name: string): string => `import "google/protobuf/${name}.proto";`
 const DATE = 'int32 year; int32 month; int32 day';
 const TIME = 'int32 hours; int32 minutes; int32 seconds; int32 nanos';
 /** Confluent's custom options, such as `confluent.field_meta`: their file, extension number and name pattern. */
-export const META: Readonly<{ file: string; number: number; name: RegExp }> = {
+export const CONFLUENT_META: Readonly<{ file: string; number: number; name: RegExp }> = {
   file: 'confluent/meta.proto',
   number: 1088,
   name: /^\.?confluent\.\w+_meta$/,
@@ -96,7 +96,7 @@ const PACKAGES = {
       Object.entries(META_OPTIONS)
         .map(
           ([of, name]) =>
-            `extend google.protobuf.${of}Options { Meta ${name}_meta = ${META.number}; }`,
+            `extend google.protobuf.${of}Options { Meta ${name}_meta = ${CONFLUENT_META.number}; }`,
         )
         .join(''),
   },

@@ -6,7 +6,7 @@ import { isUtf8 } from 'node:buffer';
 import { WireType } from '@bufbuild/protobuf/wire';
 import { DEPTH_MAX, PAYLOAD_BYTES_MAX } from '../limits.ts';
 import type { Finding } from '../schema.ts';
-import { isInRanges, isList, isPackable, Layout, typeNameOf } from './layout.ts';
+import { isInRanges, isList, isPackable, MessageLayout, typeNameOf } from './layout.ts';
 import type { Field } from './layout.ts';
 
 /** The maximum number of fields in a payload. A packed list counts as one field. */
@@ -14,14 +14,14 @@ const FIELDS_MAX = 1_000_000;
 /** For strings of at least this many bytes, Node's `isUtf8` is faster than a JavaScript loop. */
 const LONG_STRING_BYTES = 96;
 const CUT = 'the data ends inside the field';
-const NO_FIELDS = new Layout();
+const NO_FIELDS = new MessageLayout();
 const { Varint, Bit64, LengthDelimited, StartGroup, EndGroup, Bit32 } = WireType;
 
 /** How strictly to check: `writer` refuses unknown fields and enum values, and `reader` skips them. */
 type Role = 'writer' | 'reader';
 
 export function checkPayload(
-  layout: Layout | undefined,
+  layout: MessageLayout | undefined,
   bytes: Uint8Array,
   role: Role,
 ): Finding | undefined {
@@ -29,11 +29,11 @@ export function checkPayload(
     return { path: '', message: 'the schema has no message with these indexes' };
   if (bytes.length > PAYLOAD_BYTES_MAX)
     return { path: '', message: `the payload has more than ${PAYLOAD_BYTES_MAX} bytes` };
-  return new Walk(bytes, role).check(layout);
+  return new PayloadValidator(bytes, role).check(layout);
 }
 
 /** Validates one Protobuf payload. Most private methods return an error message, or undefined if all is well. */
-export class Walk {
+export class PayloadValidator {
   fieldCount = 0;
   readonly #bytes: Uint8Array;
   readonly #isWriter: boolean;
@@ -49,13 +49,13 @@ export class Walk {
     this.#isWriter = role === 'writer';
   }
 
-  check(layout: Layout): Finding | undefined {
+  check(layout: MessageLayout): Finding | undefined {
     const message = this.#message(layout, this.#bytes.length, 0, 1);
     return message === undefined ? undefined : { path: this.#path.slice(1), message };
   }
 
   /** Validates a message's fields. `group` is its field number if it is encoded as a proto2 group, or else 0. */
-  #message(layout: Layout, end: number, group: number, depth: number): string | undefined {
+  #message(layout: MessageLayout, end: number, group: number, depth: number): string | undefined {
     if (depth > DEPTH_MAX) return `messages are nested more than ${DEPTH_MAX} deep`;
     const start = this.#at;
     const seen = layout.required.length > 0 ? new Set<Field>() : undefined;
@@ -94,7 +94,7 @@ export class Walk {
       : this.#missing(layout, seen);
   }
 
-  #missing(layout: Layout, seen: Set<Field>): string {
+  #missing(layout: MessageLayout, seen: Set<Field>): string {
     this.#path = `.${layout.required.find((field) => !seen.has(field))?.name}`;
     return 'the required field is missing';
   }
@@ -198,7 +198,7 @@ export class Walk {
 }
 
 /** Keeps the message types for which the bytes are valid, or the first candidate if there is none. */
-export function likelyMessages(candidates: Layout[], bytes: Uint8Array): Layout[] {
+export function likelyMessages(candidates: MessageLayout[], bytes: Uint8Array): MessageLayout[] {
   if (candidates.length < 2) return candidates;
   const fitting = candidates.filter((one) => checkPayload(one, bytes, 'writer') === undefined);
   return fitting.length > 0 ? fitting : candidates.slice(0, 1);

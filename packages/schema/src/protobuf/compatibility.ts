@@ -9,7 +9,7 @@ import { WireType } from '@bufbuild/protobuf/wire';
 import type { Finding } from '../schema.ts';
 import type { Compiled } from './compile.ts';
 import { enumNumber, isInRanges, isList, joined, typeNameOf } from './layout.ts';
-import type { Field, Layout } from './layout.ts';
+import type { Field, MessageLayout } from './layout.ts';
 
 const FINDINGS_MAX = 100;
 const STEPS_MAX = 200_000;
@@ -89,11 +89,11 @@ export class Comparison {
     if (this.warnings.length < FINDINGS_MAX) this.warnings.push({ path, message });
   }
 
-  #enqueue(reader: Layout, writer: Layout): void {
+  #enqueue(reader: MessageLayout, writer: MessageLayout): void {
     this.#pairs.set(`${reader.name} ${writer.name}`, () => this.#message(reader, writer));
   }
 
-  #message(reader: Layout, writer: Layout): void {
+  #message(reader: MessageLayout, writer: MessageLayout): void {
     const pathOf = ({ name }: Field | DescOneof): string =>
       joined(reader.desc ? localName(reader.desc) : '', name);
     const reserved = writer.desc?.proto.reservedRange.toSorted((a, b) => a.start - b.start) ?? [];

@@ -9,18 +9,18 @@ import { IMPORTS_MAX, SOURCE_BYTES_MAX } from '../limits.ts';
 import { findingText, SchemaError } from '../schema.ts';
 import type { SchemaSource } from '../schema.ts';
 import type { SchemaDefinition } from '../typed-schema.ts';
-import { BUILT_IN_TEXTS, META, WELL_KNOWN_FILES } from './built-in.ts';
-import { Walk } from './check.ts';
+import { BUILT_IN_TEXTS, CONFLUENT_META, WELL_KNOWN_FILES } from './built-in.ts';
+import { PayloadValidator } from './check.ts';
 import { EDITIONS, Grammar, parsedFile } from './grammar.ts';
 import type { ParsedFile } from './grammar.ts';
 import { joined, layoutsOf } from './layout.ts';
-import type { Layouts } from './layout.ts';
+import type { MessageLayouts } from './layout.ts';
 import { Linker } from './link.ts';
 import type { Definitions } from './link.ts';
 import { DESCRIPTOR_LAYOUTS, setOptions, setValidOptions } from './options.ts';
 import type { FailAt } from './tokens.ts';
 import { budget } from './values.ts';
-import type { Spend } from './values.ts';
+import type { SpendSteps } from './values.ts';
 
 /** The work budget for compiling a schema. A step is about one token, and a plain field takes eleven. */
 const STEPS_MAX = 60_000;
@@ -29,10 +29,10 @@ const ROOT = 'default';
 
 export interface Compiled {
   readonly file: DescFile;
-  readonly layouts: Layouts;
+  readonly layouts: MessageLayouts;
 }
 
-export const schemaBudget = (): Spend =>
+export const schemaBudget = (): SpendSteps =>
   budget(
     STEPS_MAX,
     () =>
@@ -128,7 +128,8 @@ export function compile(
     linker.declare();
     applyOptions(file, undefined, spend, failAt);
     if (!wellKnown) linker.link();
-    if (name === ROOT && !loaded.has(META.file) && linker.lacksMeta()) addImport(META.file);
+    if (name === ROOT && !loaded.has(CONFLUENT_META.file) && linker.lacksMeta())
+      addImport(CONFLUENT_META.file);
     loaded.set(name, file.proto);
     return file;
   };
@@ -161,14 +162,14 @@ function failureIn(name: string, text: string): FailAt {
   };
 }
 
-function read(text: string, spend: Spend, failAt: FailAt): ParsedFile {
+function read(text: string, spend: SpendSteps, failAt: FailAt): ParsedFile {
   if (text.trim() === '') failAt(0, 'the schema is empty');
   // Tell .proto text from base64: every statement has a semicolon or a brace, and base64 neither.
   if (/[^\w+/=\r\n-]/.test(text.trim())) return new Grammar(text, spend, failAt).file();
   const bytes = Buffer.from(text.trim(), 'base64');
   const layout = DESCRIPTOR_LAYOUTS.get(FileDescriptorProtoSchema.typeName);
   assert(layout !== undefined, 'descriptor.proto describes files');
-  const walk = new Walk(bytes, 'writer');
+  const walk = new PayloadValidator(bytes, 'writer');
   const finding = walk.check(layout);
   if (finding !== undefined)
     failAt(

@@ -20,7 +20,7 @@ import { PayloadError } from '../schema.ts';
 import { WELL_KNOWN_FILES } from './built-in.ts';
 import { checkPayload } from './check.ts';
 import { enumNumber, isList, joined, typeNameOf } from './layout.ts';
-import type { Field, Layout, Layouts } from './layout.ts';
+import type { Field, MessageLayout, MessageLayouts } from './layout.ts';
 import { integerOf, isWellFormed, numberText } from './scalars.ts';
 import type { Scalar } from './scalars.ts';
 import {
@@ -34,7 +34,7 @@ import {
   writeScalar,
   zeroOf,
 } from './values.ts';
-import type { Spend } from './values.ts';
+import type { SpendSteps } from './values.ts';
 
 const VALUES_MAX = 100_000;
 const NULL_VALUE = 'google.protobuf.NullValue';
@@ -44,7 +44,7 @@ const STRING_FORMS = new Map<string, DescMessage>(
 );
 
 /** Returns the short name of a well-known type with a JSON form of its own. */
-const specialName = ({ desc }: Layout): string | undefined =>
+const specialName = ({ desc }: MessageLayout): string | undefined =>
   desc &&
   WELL_KNOWN_FILES.has(desc.file.proto.name) &&
   /\/(any|duration|field_mask|struct|timestamp|wrappers)$/.test(desc.file.name)
@@ -53,14 +53,14 @@ const specialName = ({ desc }: Layout): string | undefined =>
 
 /** The base of the JSON encoder and decoder. Each instance converts one value, within a work budget. */
 class Conversion {
-  protected readonly spend: Spend = budget(
+  protected readonly spend: SpendSteps = budget(
     VALUES_MAX,
     () =>
       new PayloadError({ path: '', message: `the JSON form may have about ${VALUES_MAX} values` }),
   );
-  readonly #layouts: Layouts;
+  readonly #layouts: MessageLayouts;
 
-  constructor(layouts: Layouts) {
+  constructor(layouts: MessageLayouts) {
     this.#layouts = layouts;
   }
 
@@ -69,7 +69,7 @@ class Conversion {
     if (depth > DEPTH_MAX) fail(path, `messages are nested more than ${DEPTH_MAX} deep`);
   }
 
-  protected packedType(url: string): Layout | undefined {
+  protected packedType(url: string): MessageLayout | undefined {
     return this.#layouts.get(url.slice(url.lastIndexOf('/') + 1));
   }
 }
@@ -77,13 +77,13 @@ class Conversion {
 export class JsonDecoder extends Conversion {
   readonly #asRow: boolean;
 
-  constructor(layouts: Layouts, asRow: boolean) {
+  constructor(layouts: MessageLayouts, asRow: boolean) {
     super(layouts);
     this.#asRow = asRow;
   }
 
   /** Converts a message to JSON text. The bytes must have passed `checkPayload`. */
-  message(layout: Layout, bytes: Uint8Array, path = '', depth = 1): string {
+  message(layout: MessageLayout, bytes: Uint8Array, path = '', depth = 1): string {
     this.enter(path, depth);
     const found = readFields(layout, bytes, this.spend, (message) => fail(path, message));
     const special = specialName(layout);
@@ -181,7 +181,7 @@ function scalarToJson(field: Field, value: Scalar): string {
 export class JsonEncoder extends Conversion {
   readonly #writer = new BinaryWriter();
 
-  encode(layout: Layout, text: string): Uint8Array {
+  encode(layout: MessageLayout, text: string): Uint8Array {
     if (text.length > PAYLOAD_BYTES_MAX)
       fail('', `the JSON has more than ${PAYLOAD_BYTES_MAX} characters`);
     try {
@@ -197,7 +197,7 @@ export class JsonEncoder extends Conversion {
     return bytes;
   }
 
-  #message(layout: Layout, json: Json, path: string, depth: number): void {
+  #message(layout: MessageLayout, json: Json, path: string, depth: number): void {
     this.enter(path, depth);
     const special = specialName(layout);
     const stringForm = STRING_FORMS.get(special ?? '');

@@ -17,11 +17,11 @@ export interface Field {
   /** The field's scalar type. An enum counts as `int32`, and a message as `bytes`. */
   readonly scalar: ScalarName;
   readonly enum: DescEnum | undefined;
-  readonly message: Layout | undefined;
+  readonly message: MessageLayout | undefined;
   readonly label: 'implicit' | 'optional' | 'required' | 'repeated' | 'map';
 }
 
-export class Layout {
+export class MessageLayout {
   /** The message's descriptor. Undefined for the implicit key-value message of a map field. */
   readonly desc: DescMessage | undefined;
   readonly name: string;
@@ -47,15 +47,15 @@ export class Layout {
   }
 }
 
-export type Layouts = ReadonlyMap<string, Layout>;
+export type MessageLayouts = ReadonlyMap<string, MessageLayout>;
 
 /** Returns the messages of a file and of all that it imports, by full name. */
-export function layoutsOf(root: DescFile): Layouts {
+export function layoutsOf(root: DescFile): MessageLayouts {
   const files = new Set([root]);
   for (const file of files) for (const imported of file.dependencies) files.add(imported);
   const types = [...files].flatMap((file) => [...nestedTypes(file)]);
   const messages = types.filter((type) => type.kind === 'message');
-  const layouts = new Map(messages.map((desc) => [desc.typeName, new Layout(desc)]));
+  const layouts = new Map(messages.map((desc) => [desc.typeName, new MessageLayout(desc)]));
   const extensions = types.filter((type) => type.kind === 'extension');
   for (const desc of [...messages.flatMap(({ fields }) => fields), ...extensions]) {
     const owner = desc.kind === 'field' ? desc.parent : desc.extendee;
@@ -64,15 +64,15 @@ export function layoutsOf(root: DescFile): Layouts {
   return layouts;
 }
 
-function fieldOf(desc: DescField | DescExtension, layouts: Layouts): Field {
+function fieldOf(desc: DescField | DescExtension, layouts: MessageLayouts): Field {
   const isGroup = 'delimitedEncoding' in desc && desc.delimitedEncoding;
   const field = (
     name: string,
     number: number,
     label: Field['label'],
-    of: ScalarType | DescEnum | Layout,
+    of: ScalarType | DescEnum | MessageLayout,
   ): Field => {
-    const message = of instanceof Layout ? of : undefined;
+    const message = of instanceof MessageLayout ? of : undefined;
     const scalar = typeof of === 'number' ? scalarName(of) : message ? 'bytes' : 'int32';
     const wireType = isGroup ? WireType.StartGroup : wireTypeOf(scalar);
     return {
@@ -97,7 +97,7 @@ function fieldOf(desc: DescField | DescExtension, layouts: Layouts): Field {
       type,
     );
   }
-  const entry = new Layout();
+  const entry = new MessageLayout();
   entry.add(field('key', 1, 'implicit', desc.mapKey));
   entry.add(field('value', 2, 'implicit', type));
   return field(name, desc.number, 'map', entry);
@@ -145,16 +145,20 @@ export function isInRanges(sorted: readonly Range[], number: number): boolean {
 }
 
 /** Returns Confluent's message indexes: [1, 0] is the first nested type (maps count) of the file's second message. */
-export const indexesOf = ({ parent, file, proto }: DescMessage): number[] =>
+export const messageIndexesOf = ({ parent, file, proto }: DescMessage): number[] =>
   parent === undefined
     ? [file.proto.messageType.indexOf(proto)]
-    : [...indexesOf(parent), parent.proto.nestedType.indexOf(proto)];
+    : [...messageIndexesOf(parent), parent.proto.nestedType.indexOf(proto)];
 
 /**
  * Finds the message type that a payload's message indexes (Confluent's wire format) point to. There
  * may be two candidates, because only some serializers count the implicit entry types of maps.
  */
-export function messagesAt(file: DescFile, layouts: Layouts, indexes: readonly number[]): Layout[] {
+export function messagesAt(
+  file: DescFile,
+  layouts: MessageLayouts,
+  indexes: readonly number[],
+): MessageLayout[] {
   let counted = file.messages[indexes[0] ?? 0];
   let uncounted = counted;
   for (const index of indexes.slice(1)) {

@@ -5,7 +5,7 @@ import {
   FieldDescriptorProto_Label as Label,
   FieldDescriptorProto_Type as Type,
 } from '@bufbuild/protobuf/wkt';
-import { META, builtInFileOf } from './built-in.ts';
+import { CONFLUENT_META, builtInFileOf } from './built-in.ts';
 import { FIELD_NUMBER_MAX, NESTING_MAX } from './grammar.ts';
 import type { Declaration, ParsedFile } from './grammar.ts';
 import { isInRanges, joined } from './layout.ts';
@@ -13,7 +13,7 @@ import type { Range } from './layout.ts';
 import { fromLiteral, scalarName, toLiteral, unescaped } from './scalars.ts';
 import { DOTTED_NAME, IDENTIFIER, NAME_LENGTH_MAX } from './tokens.ts';
 import type { FailAt } from './tokens.ts';
-import type { Spend } from './values.ts';
+import type { SpendSteps } from './values.ts';
 
 type Named = Exclude<Declaration, pb.DescriptorProto_ExtensionRange | pb.FileDescriptorProto>;
 
@@ -30,10 +30,10 @@ export type Definitions = Map<string, Definition>;
 const NO_MAP_KEYS = [Type.FLOAT, Type.DOUBLE, Type.BYTES];
 
 /** Looks for a name in its scope, and then in each scope around that. */
-export function lookUp<T>(
+export function lookUpInScopes<T>(
   name: string,
   scope: string,
-  spend: Spend,
+  spend: SpendSteps,
   find: (fullName: string) => T | undefined,
 ): T | undefined {
   if (name.startsWith('.')) return find(name.slice(1));
@@ -45,7 +45,7 @@ export function lookUp<T>(
 }
 
 /** Returns whether a field of a descriptor was set, since one that was not reads as its default. */
-export const has = <T extends object>(declared: T, field: keyof T): boolean =>
+export const isFieldSet = <T extends object>(declared: T, field: keyof T): boolean =>
   Object.hasOwn(declared, field);
 
 interface LinkDeps {
@@ -55,7 +55,7 @@ interface LinkDeps {
   /** Adds a missing import of a built-in file, such as google/protobuf/timestamp.proto, to the schema. */
   readonly addImport: (path: string) => void;
   readonly strict: boolean;
-  readonly spend: Spend;
+  readonly spend: SpendSteps;
   readonly failAt: FailAt;
 }
 
@@ -98,12 +98,14 @@ export class Linker {
     const { proto, options } = this.#file;
     const isDeclared = (name: string): boolean =>
       definitions.has(name) ||
-      lookUp(name, proto.package, spend, (full) => definitions.get(full)) !== undefined;
+      lookUpInScopes(name, proto.package, spend, (full) => definitions.get(full)) !== undefined;
     return [proto, ...this.#own.map(({ declared }) => declared)].some(
       (owner) =>
-        options.get(owner)?.list.some(({ name }) => META.name.test(name) && !isDeclared(name)) ??
-        (owner.options?.$unknown?.some(({ no }) => no === META.number) &&
-          !definitions.has(`${owner.options.$typeName}.${META.number}`)),
+        options
+          .get(owner)
+          ?.list.some(({ name }) => CONFLUENT_META.name.test(name) && !isDeclared(name)) ??
+        (owner.options?.$unknown?.some(({ no }) => no === CONFLUENT_META.number) &&
+          !definitions.has(`${owner.options.$typeName}.${CONFLUENT_META.number}`)),
     );
   }
 
@@ -142,13 +144,13 @@ export class Linker {
     scope: string,
   ): Definition<pb.DescriptorProto | pb.EnumDescriptorProto> {
     const { definitions, visible, spend } = this.#deps;
-    const type = lookUp(name, scope, spend, (fullName) => {
+    const type = lookUpInScopes(name, scope, spend, (fullName) => {
       const found = definitions.get(fullName);
       return found && 'reservedName' in found.declared && visible.has(found.file)
         ? { ...found, declared: found.declared }
         : undefined;
     });
-    const builtIn = type ? undefined : lookUp(name, scope, spend, builtInFileOf);
+    const builtIn = type ? undefined : lookUpInScopes(name, scope, spend, builtInFileOf);
     if (builtIn !== undefined && !visible.has(builtIn)) {
       this.#deps.addImport(builtIn);
       return this.#resolve(user, name, scope);
@@ -174,11 +176,11 @@ export class Linker {
     if (syntax !== '' && (field.label === Label.REQUIRED || field.type === Type.GROUP)) {
       this.#fail(field, 'can be required or a group only in proto2');
     }
-    if (!has(field, 'jsonName')) field.jsonName = protoCamelCase(field.name);
+    if (!isFieldSet(field, 'jsonName')) field.jsonName = protoCamelCase(field.name);
     let values: pb.EnumValueDescriptorProto[] | undefined;
     if (
       field.typeName !== '' ||
-      !has(field, 'type') ||
+      !isFieldSet(field, 'type') ||
       [Type.MESSAGE, Type.GROUP, Type.ENUM].includes(field.type)
     ) {
       const type = this.#resolve(field, field.typeName, scope);
@@ -201,7 +203,8 @@ export class Linker {
       this.#fail(field, 'cannot be packed, because it is no list of numbers');
     }
     if (field.extendee !== '') this.#extension(field, scope);
-    if (this.#file.defaults.has(field) || has(field, 'defaultValue')) this.#default(field, values);
+    if (this.#file.defaults.has(field) || isFieldSet(field, 'defaultValue'))
+      this.#default(field, values);
   }
 
   #extension(field: pb.FieldDescriptorProto, scope: string): void {
@@ -262,7 +265,7 @@ export class Linker {
     const emptyOneofs = new Set(message.oneofDecl);
     const jsonNames = new Set<string>();
     for (const field of message.field) {
-      if (has(field, 'oneofIndex')) {
+      if (isFieldSet(field, 'oneofIndex')) {
         const oneof =
           field.label === Label.OPTIONAL ? message.oneofDecl[field.oneofIndex] : undefined;
         emptyOneofs.delete(oneof ?? this.#fail(field, 'cannot be in this oneof'));

@@ -8,16 +8,19 @@ import { findingText, SchemaError } from '../schema.ts';
 import { checkPayload } from './check.ts';
 import type { Declaration, Option, ParsedFile } from './grammar.ts';
 import { enumNumber, isList, joined, layoutsOf, typeNameOf } from './layout.ts';
-import type { Field, Layout, Layouts } from './layout.ts';
-import { lookUp } from './link.ts';
+import type { Field, MessageLayout, MessageLayouts } from './layout.ts';
+import { lookUpInScopes } from './link.ts';
 import { fromLiteral, toLiteral } from './scalars.ts';
 import type { FailAt } from './tokens.ts';
 import { bytesOf, isZero, readFields, writeNested, writeScalar, zeroOf } from './values.ts';
-import type { Spend } from './values.ts';
+import type { SpendSteps } from './values.ts';
 
-export const DESCRIPTOR_LAYOUTS: Layouts = layoutsOf(file_google_protobuf_descriptor);
+export const DESCRIPTOR_LAYOUTS: MessageLayouts = layoutsOf(file_google_protobuf_descriptor);
 
-function optionsType(owner: Declaration, layouts: Layouts | undefined): [DescMessage, Layout] {
+function optionsType(
+  owner: Declaration,
+  layouts: MessageLayouts | undefined,
+): [DescMessage, MessageLayout] {
   const standard = DESCRIPTOR_LAYOUTS.get(owner.$typeName)?.byName.get('options')?.message;
   assert(standard?.desc !== undefined, 'every declaration can have options');
   return [standard.desc, layouts?.get(standard.name) ?? standard];
@@ -38,18 +41,18 @@ const singleFields = (option: Option): Option[] =>
 /** Stores parsed options in the descriptors: the standard options if `layouts` is undefined, else the custom ones. */
 export function setOptions(
   file: ParsedFile,
-  layouts: Layouts | undefined,
-  spend: Spend,
+  layouts: MessageLayouts | undefined,
+  spend: SpendSteps,
   failAt: FailAt,
 ): void {
   const writer = new BinaryWriter();
   /** Tracks the option fields already set, to refuse duplicates. Fields of a oneof share one entry. */
   type Seen = Map<object, { field: Field; inner: Seen }>;
-  const write = (layout: Layout, options: Option[], scope: string, seen: Seen): void => {
+  const write = (layout: MessageLayout, options: Option[], scope: string, seen: Seen): void => {
     for (const { at, name, isExtension, value } of options) {
       spend(1 + value.length / 64);
       const field = isExtension
-        ? lookUp(name, scope, spend, (fullName) => layout.byName.get(`[${fullName}]`))
+        ? lookUpInScopes(name, scope, spend, (fullName) => layout.byName.get(`[${fullName}]`))
         : (layout.byName.get(name) ?? layout.byName.get(name.toLowerCase()));
       if (field === undefined)
         failAt(
@@ -110,8 +113,8 @@ export const setValidOptions: typeof setOptions = (file, layouts, spend, failAt)
 export function optionTexts(
   owner: Declaration,
   scope: string,
-  layouts: Layouts,
-  spend: Spend,
+  layouts: MessageLayouts,
+  spend: SpendSteps,
 ): string[] {
   if (owner.options === undefined) return [];
   const fail = (message: string): never => {
@@ -119,7 +122,7 @@ export function optionTexts(
       `the options of ${'dependency' in owner ? 'the file' : 'name' in owner ? owner.name : scope}: ${message}`,
     );
   };
-  const entries = (layout: Layout, bytes: Uint8Array): [Field, string][] => {
+  const entries = (layout: MessageLayout, bytes: Uint8Array): [Field, string][] => {
     const found = readFields(layout, bytes, spend, fail);
     const isEntry = layout.desc === undefined;
     return (
@@ -160,7 +163,7 @@ export function optionTexts(
     // name in an inner scope would otherwise shadow this one.
     const { typeName } = field.desc;
     const isHidden =
-      lookUp(typeName, scope, spend, (name) => layout.byName.get(`[${name}]`)) !== field;
+      lookUpInScopes(typeName, scope, spend, (name) => layout.byName.get(`[${name}]`)) !== field;
     return `(${isHidden ? '.' : ''}${typeName}) = ${text}`;
   });
 }

@@ -1,6 +1,6 @@
 import { Buffer } from 'node:buffer';
 import { assert } from '@relevo/base/assert';
-import { located } from '../framing.ts';
+import { repairMissingIndexes } from '../framing.ts';
 import { SCHEMA_BYTES_MAX } from '../limits.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
 import type { Finding, ParseOptions, Payload, Schema, SchemaSource } from '../schema.ts';
@@ -9,8 +9,8 @@ import { Comparison } from './compatibility.ts';
 import { compile, messageNamed, serialize } from './compile.ts';
 import type { Compiled } from './compile.ts';
 import { JsonDecoder, JsonEncoder } from './json.ts';
-import { indexesOf, messagesAt } from './layout.ts';
-import type { Layout } from './layout.ts';
+import { messageIndexesOf, messagesAt } from './layout.ts';
+import type { MessageLayout } from './layout.ts';
 import { Printer } from './print.ts';
 import { fail } from './values.ts';
 
@@ -66,12 +66,12 @@ class ProtobufSchema implements Schema {
   }
 
   check(payload: Payload): Finding | undefined {
-    const { bytes, message } = located(payload, this);
+    const { bytes, message } = repairMissingIndexes(payload, this);
     return checkPayload(likelyMessages(this.#messages(message), bytes)[0], bytes, 'writer');
   }
 
   checkRead(payload: Payload, writer: Schema): Finding | undefined {
-    const { bytes, message } = located(payload, writer);
+    const { bytes, message } = repairMissingIndexes(payload, writer);
     assert(writer instanceof ProtobufSchema, 'only schemas of one type are compared');
     const name = likelyMessages(writer.#messages(message), bytes)[0]?.name;
     const layout = this.#compiled.layouts.get(name ?? '');
@@ -83,7 +83,7 @@ class ProtobufSchema implements Schema {
   toJson(payload: Payload, options?: { readonly asRow?: boolean }): string {
     const finding = this.check(payload);
     if (finding !== undefined) throw new PayloadError(finding);
-    const { bytes, message } = located(payload, this);
+    const { bytes, message } = repairMissingIndexes(payload, this);
     const [layout, other] = likelyMessages(this.#messages(message), bytes);
     assert(layout !== undefined, 'a valid payload names a message');
     if (other !== undefined)
@@ -100,11 +100,11 @@ class ProtobufSchema implements Schema {
     if (layout?.desc === undefined) fail('', `the schema has no message ${message ?? 'at all'}`);
     return {
       bytes: new JsonEncoder(layouts).encode(layout, json),
-      message: indexesOf(layout.desc),
+      message: messageIndexesOf(layout.desc),
     };
   }
 
-  #messages(message: readonly number[]): Layout[] {
+  #messages(message: readonly number[]): MessageLayout[] {
     return messagesAt(this.#compiled.file, this.#compiled.layouts, message);
   }
 

@@ -16,7 +16,7 @@ import type { Compiled } from './compile.ts';
 import { FIELD_NUMBER_MAX, mapEntryName } from './grammar.ts';
 import type { Declaration } from './grammar.ts';
 import { joined } from './layout.ts';
-import { has } from './link.ts';
+import { isFieldSet } from './link.ts';
 import { optionTexts } from './options.ts';
 import { quoted, scalarName } from './scalars.ts';
 import { IDENTIFIER } from './tokens.ts';
@@ -26,7 +26,7 @@ const VISIBILITIES = ['', 'local ', 'export '];
 const typeText = (field: pb.FieldDescriptorProto): string =>
   field.typeName || scalarName(field.type);
 const isInOneof = (field: pb.FieldDescriptorProto): boolean =>
-  has(field, 'oneofIndex') && !field.proto3Optional;
+  isFieldSet(field, 'oneofIndex') && !field.proto3Optional;
 const rangeText = (first: number, last: number, max: number): string =>
   first === last ? `${first}` : `${first} to ${last === max ? 'max' : last}`;
 
@@ -197,7 +197,7 @@ export class Printer {
   #field(field: pb.FieldDescriptorProto, nested?: pb.DescriptorProto): void {
     const { name, type, defaultValue, jsonName } = field;
     const first = [];
-    if (has(field, 'defaultValue'))
+    if (isFieldSet(field, 'defaultValue'))
       first.push(
         `default = ${type === Type.STRING ? quoted(defaultValue) : type === Type.BYTES ? `"${defaultValue}"` : defaultValue}`,
       );

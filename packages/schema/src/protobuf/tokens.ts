@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { fromLiteral, unescaped } from './scalars.ts';
 import type { Literal } from './scalars.ts';
-import type { Spend } from './values.ts';
+import type { SpendSteps } from './values.ts';
 
 export const NAME_LENGTH_MAX = 512;
 export const IDENTIFIER: RegExp = /^[A-Za-z_]\w*$/;
@@ -19,10 +19,10 @@ export class Tokens {
   protected token = '';
   protected at = 0;
   protected readonly failAt: FailAt;
-  protected readonly spend: Spend;
+  protected readonly spend: SpendSteps;
   readonly #text: string;
 
-  constructor(text: string, spend: Spend, failAt: FailAt) {
+  constructor(text: string, spend: SpendSteps, failAt: FailAt) {
     this.#text = text;
     this.spend = spend;
     this.failAt = failAt;

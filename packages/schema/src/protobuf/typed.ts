@@ -8,7 +8,7 @@ import type {
   MessageShape,
 } from '@bufbuild/protobuf';
 import type { GenMessage } from '@bufbuild/protobuf/codegenv2';
-import { located } from '../framing.ts';
+import { repairMissingIndexes } from '../framing.ts';
 import { DEPTH_MAX } from '../limits.ts';
 import { PayloadError, SchemaError } from '../schema.ts';
 import type { SchemaDefinition, TypedSchema } from '../typed-schema.ts';
@@ -16,8 +16,8 @@ import { BUILT_IN_TEXTS, WELL_KNOWN_FILES } from './built-in.ts';
 import { checkPayload, likelyMessages } from './check.ts';
 import { compile, compileDefinition, messageNamed, serialize } from './compile.ts';
 import type { Compiled } from './compile.ts';
-import { indexesOf, layoutsOf, messagesAt } from './layout.ts';
-import type { Layouts } from './layout.ts';
+import { messageIndexesOf, layoutsOf, messagesAt } from './layout.ts';
+import type { MessageLayouts } from './layout.ts';
 import { validateMessage } from './shapes.ts';
 import { fail } from './values.ts';
 
@@ -61,11 +61,11 @@ function definitionOf(file: DescFile): SchemaDefinition {
 
 function typed(
   desc: DescMessage,
-  layouts: Layouts,
+  layouts: MessageLayouts,
   definition: SchemaDefinition,
 ): TypedSchema<Record<string, unknown>, Message> {
   const layout = layouts.get(desc.typeName);
-  const indexes = indexesOf(desc);
+  const indexes = messageIndexesOf(desc);
   const checked = (bytes: Uint8Array, role: 'writer' | 'reader'): Uint8Array => {
     const finding = checkPayload(layout, bytes, role);
     if (finding !== undefined) throw new PayloadError(finding);
@@ -99,7 +99,7 @@ function typed(
       const names = { recordName: (message: readonly number[]) => layoutsAt(message)[0]?.name };
       return (payload) => {
         if (writer === undefined) fail('', 'the data names no schema');
-        const { bytes, message } = located(payload, names);
+        const { bytes, message } = repairMissingIndexes(payload, names);
         // KafkaJS does not write which message type a payload has, so we assume the schema's first
         // one. Validate such a payload strictly, to confirm that assumption.
         const finding =

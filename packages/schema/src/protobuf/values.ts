@@ -5,13 +5,13 @@ import type { BinaryWriter } from '@bufbuild/protobuf/wire';
 import { DEPTH_MAX } from '../limits.ts';
 import { PayloadError } from '../schema.ts';
 import { isList } from './layout.ts';
-import type { Field, Layout } from './layout.ts';
+import type { Field, MessageLayout } from './layout.ts';
 import type { Scalar } from './scalars.ts';
 
 /** Counts `steps` units of work against an operation's limit, and throws if the limit is exceeded. */
-export type Spend = (steps: number) => void;
+export type SpendSteps = (steps: number) => void;
 
-export function budget(stepsMax: number, error: () => Error): Spend {
+export function budget(stepsMax: number, error: () => Error): SpendSteps {
   let left = stepsMax;
   return (steps) => {
     if ((left -= steps) < 0) throw error();
@@ -27,9 +27,9 @@ const NO_BYTES = new Uint8Array(0);
 
 /** Reads the fields of a message that has passed `checkPayload`. A nested message's value is its bytes. */
 export function readFields(
-  layout: Layout,
+  layout: MessageLayout,
   bytes: Uint8Array,
-  spend: Spend,
+  spend: SpendSteps,
   onUnknown: (message: string) => never,
 ): Map<Field, Scalar[]> {
   const found = new Map<Field, Scalar[]>();

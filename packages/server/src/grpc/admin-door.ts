@@ -10,17 +10,17 @@ import {
   receiptFinding,
   topicLogs,
 } from '@relevo/rpc/gen/client/admin';
-import type { Admin } from '@relevo/services/core/admin';
-import type { BrokerSettings } from '@relevo/services/core/broker-settings';
+import type { ClusterAdminService } from '@relevo/services/core/admin';
+import type { BrokerSettingsService } from '@relevo/services/core/broker-settings';
 import type { LogDirs } from '@relevo/services/core/log-dirs';
-import type { TopicUndo } from '@relevo/services/core/topic-undo';
+import type { DeletedTopicService } from '@relevo/services/core/topic-undo';
 import { grpcCaller } from './grpc-caller.ts';
-import { viewTopic } from './metadata-door.ts';
+import { toTopicView } from './metadata-door.ts';
 
 export interface AdminDoorDeps {
-  readonly admin: Admin;
-  readonly brokerSettings: BrokerSettings;
-  readonly undo: TopicUndo;
+  readonly admin: ClusterAdminService;
+  readonly brokerSettings: BrokerSettingsService;
+  readonly undo: DeletedTopicService;
   readonly logs: LogDirs;
 }
 
@@ -65,7 +65,7 @@ export const adminRoutes = ({ admin, brokerSettings, logs, undo }: AdminDoorDeps
     const described = await admin.describeTopics(grpcCaller(context), topics);
     return {
       topics: described.map(({ topic, config, isMirrored }) => ({
-        topic: viewTopic(topic),
+        topic: toTopicView(topic),
         timeline: topic.history.timeline,
         isMirrored,
         // A setting that has no effect (it has a `note`) is listed only if the user has set it.

@@ -1,12 +1,12 @@
-/** Handlers for the gRPC service `Backups`. */
+/** Handlers for the gRPC service `BackupService`. */
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import { BackupsService as methods } from '@relevo/rpc/gen/client/backups';
-import type { Backups } from '@relevo/services/core/backups';
+import type { BackupService } from '@relevo/services/core/backups';
 import { grpcCaller } from './grpc-caller.ts';
 
 export interface BackupsDoorDeps {
-  readonly backups: Backups;
+  readonly backups: BackupService;
 }
 
 export const backupsRoutes = ({ backups }: BackupsDoorDeps): Route[] => [

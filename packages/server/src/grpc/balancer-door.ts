@@ -2,11 +2,11 @@
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import { BalancerService as methods } from '@relevo/rpc/gen/client/moves';
-import type { Balancing } from '@relevo/services/core/balancing';
+import type { BalancingService } from '@relevo/services/core/balancing';
 import { grpcCaller } from './grpc-caller.ts';
 
 export interface BalancerDoorDeps {
-  readonly balancing: Balancing;
+  readonly balancing: BalancingService;
 }
 
 export const balancerRoutes = ({ balancing }: BalancerDoorDeps): Route[] => [

@@ -13,7 +13,7 @@ import { TransactionsService } from '@relevo/rpc/gen/client/transactions';
 const SERVICES = [ProduceService, FetchService, GroupsService, QueuesService, TransactionsService];
 
 /** Returns a route that fails with UNAVAILABLE for each producer and consumer method that `served` lacks. */
-export function refusalsOfBrokerCalls(nodeId: number, served: readonly Route[]): Route[] {
+export function brokerOnlyFallbackRoutes(nodeId: number, served: readonly Route[]): Route[] {
   const paths = new Set(served.map(({ method }) => method.path));
   const refuse = (): never => {
     throw new RpcError('UNAVAILABLE', `node ${nodeId} is only a controller: ask a broker`);

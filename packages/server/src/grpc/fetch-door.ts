@@ -19,18 +19,23 @@ import {
   type ListedOffset,
 } from '@relevo/rpc/gen/client/fetch';
 import type { Caller } from '@relevo/services/core/caller';
-import { FetchOutlet } from '@relevo/services/core/fetches';
-import type { FetchReply, FetchedPart, Fetches, ReadEnd } from '@relevo/services/core/fetches';
+import { FetchBackpressure } from '@relevo/services/core/fetches';
+import type {
+  FetchReply,
+  PartitionFetchOutcome,
+  FetchRequestHandler,
+  ReadIsolation,
+} from '@relevo/services/core/fetches';
 import type {
   DeletionOutcome,
   OffsetOutcome,
   OffsetQuery,
-  Offsets,
+  OffsetService,
 } from '@relevo/services/core/offsets';
-import type { PartitionAddress, Refusal, Topics } from '@relevo/services/core/topics';
+import type { PartitionAddress, Refusal, TopicMetadataService } from '@relevo/services/core/topics';
 import { grpcCaller } from './grpc-caller.ts';
-import { readEndOf } from './isolation.ts';
-import { receivable } from './receive-limits.ts';
+import { readIsolationOf } from './isolation.ts';
+import { enforceReceiveLimit } from './receive-limits.ts';
 
 /** Limit for the unanswered fetches on one stream. At the limit, the broker stops reading from the stream. */
 export const FETCHES_PER_STREAM_MAX = 16;
@@ -41,9 +46,9 @@ const EARLIEST = -2;
 const LATEST = -1;
 
 export interface FetchDoorDeps {
-  readonly fetches: Fetches;
-  readonly offsets: Offsets;
-  readonly topics: Topics;
+  readonly fetches: FetchRequestHandler;
+  readonly offsets: OffsetService;
+  readonly topics: TopicMetadataService;
 }
 
 export class FetchDoor {
@@ -59,7 +64,7 @@ export class FetchDoor {
       route(methods.stream, (stream, context) => this.#open(stream, grpcCaller(context))),
       route(methods.listOffsets, async ({ partitions, isolation }, context) => {
         const caller = grpcCaller(context);
-        const upTo = readEndOf(isolation, 'committed');
+        const upTo = readIsolationOf(isolation, 'committed');
         const outcomes = await offsets.list(
           caller,
           partitions.map((target) => queryOf(target, upTo)),
@@ -89,7 +94,7 @@ export class FetchDoor {
   #open(stream: MessageStream<FetchResponse>, caller: Caller): StreamEvents<FetchRequest> {
     const underWay = new Set<FetchRequest>();
     const cancels = new Map<FetchRequest, () => void>();
-    const outlet = new FetchOutlet();
+    const outlet = new FetchBackpressure();
     let isHalfClosed = false;
     let hasToldStarts = false;
     const endIfDone = (): void => {
@@ -97,7 +102,7 @@ export class FetchDoor {
     };
     return {
       onMessage: (request) => {
-        const upTo = readEndOf(request.isolation, 'committed');
+        const upTo = readIsolationOf(request.isolation, 'committed');
         underWay.add(request);
         const { correlationId } = request;
         const answer: FetchReply = (parts, release) => {
@@ -108,7 +113,7 @@ export class FetchDoor {
           hasToldStarts ||= tellsStarts;
           const starts = tellsStarts ? this.#starts(caller) : undefined;
           const response = { correlationId, partitions, throttleTimeMs: undefined, starts };
-          if (!stream.send(receivable(request, response))) outlet.block();
+          if (!stream.send(enforceReceiveLimit(request, response))) outlet.block();
           release();
           if (underWay.size === FETCHES_PER_STREAM_MAX - 1) stream.resume();
           endIfDone();
@@ -141,7 +146,7 @@ export class FetchDoor {
     return brokers.map(({ start }) => start).join(' ');
   }
 
-  #fetched(caller: Caller, { target, outcome }: FetchedPart): FetchedPartition {
+  #fetched(caller: Caller, { target, outcome }: PartitionFetchOutcome): FetchedPartition {
     const { topicId, partition } = target;
     if (outcome.kind === 'records') {
       return {
@@ -196,7 +201,7 @@ export class FetchDoor {
 
 function queryOf(
   { topicId, partition, leaderEpoch, timestampMs }: ListOffsetsPartition,
-  upTo: ReadEnd,
+  upTo: ReadIsolation,
 ): OffsetQuery {
   const spec =
     timestampMs === EARLIEST ? 'earliest' : timestampMs === LATEST ? 'latest' : timestampMs;

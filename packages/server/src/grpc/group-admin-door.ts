@@ -37,19 +37,19 @@ import {
 } from '@relevo/rpc/gen/client/groups';
 import type { Caller } from '@relevo/services/core/caller';
 import { checkCount } from '@relevo/services/core/request-limits';
-import { commitAnswer, orUndefined } from './group-messages.ts';
+import { toCommitResponse, orUndefined } from './group-messages.ts';
 import { grpcCaller } from './grpc-caller.ts';
 
 export const groupAdminRoutes = ({ groupService, groupAdmin }: GroupServices): Route[] => [
   route(methods.listGroups, async ({ states }, context) => {
     const { groups, missingBrokers } = await groupService.list(grpcCaller(context), states);
-    return listGroupsResponse({ groups: groups.map(listed), missingBrokers });
+    return listGroupsResponse({ groups: groups.map(toListedGroup), missingBrokers });
   }),
   route(methods.describeGroup, async ({ group: name }, context) => {
     const group = await groupAdmin.describe(grpcCaller(context), name);
     const { epoch, assignor, members, partitions, rebalances } = group;
     return describeGroupResponse({
-      group: listed(group),
+      group: toListedGroup(group),
       epoch,
       assignor,
       members: members.map(memberMessage),
@@ -67,15 +67,15 @@ export const groupAdminRoutes = ({ groupService, groupAdmin }: GroupServices): R
     return removeMemberResponse();
   }),
   route(methods.resetOffsets, (request, context) =>
-    resetWith(groupAdmin, grpcCaller(context), request),
+    serveOffsetReset(groupAdmin, grpcCaller(context), request),
   ),
   route(methods.deleteOffsets, async ({ group, topics }, context) =>
-    commitAnswer(await groupAdmin.deleteOffsets(grpcCaller(context), group, topics)),
+    toCommitResponse(await groupAdmin.deleteOffsets(grpcCaller(context), group, topics)),
   ),
 ];
 
 /** Serves a request to reset the offsets of a consumer group or a queue (share group). */
-export async function resetWith(
+export async function serveOffsetReset(
   admin: Pick<GroupAdmin, 'reset'>,
   caller: Caller,
   request: ResetOffsetsRequest,
@@ -92,8 +92,13 @@ export async function resetWith(
 
 type Listed = GroupSummary & { readonly coordinator: number };
 
-export const listed = ({ group, type, state, memberCount, coordinator }: Listed): ListedGroup =>
-  listedGroup({ group, type, state, members: memberCount, coordinator });
+export const toListedGroup = ({
+  group,
+  type,
+  state,
+  memberCount,
+  coordinator,
+}: Listed): ListedGroup => listedGroup({ group, type, state, members: memberCount, coordinator });
 
 const memberMessage = ({
   caller: { clientId, host },

@@ -7,7 +7,7 @@ import type { GroupConsumer } from '@relevo/groups/relayed/group-consumer';
 import type { GroupConsumers } from '@relevo/groups/relayed/group-consumers';
 import { GroupAdminService } from '@relevo/rpc/gen/client/groups';
 import { grpcCaller } from './grpc-caller.ts';
-import { readEndOf } from './isolation.ts';
+import { readIsolationOf } from './isolation.ts';
 
 export const groupConsumeRoute = (consumers: GroupConsumers): Route =>
   route(GroupAdminService.consume, (stream, context) => {
@@ -23,7 +23,7 @@ export const groupConsumeRoute = (consumers: GroupConsumers): Route =>
           if (request.case !== 'subscribe') throw wrongOrder('the message is empty');
           if (consumer !== undefined) throw wrongOrder('`subscribe` was already sent');
           const { subscription, isolation, ...wanted } = request.value;
-          const upTo = readEndOf(isolation, 'stable');
+          const upTo = readIsolationOf(isolation, 'stable');
           consumer = consumers.consume(
             grpcCaller(context),
             { ...wanted, ...subscription, upTo },

@@ -5,29 +5,29 @@ import type { Route } from '@relevo/base/ports';
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import type { GroupServices } from '@relevo/groups/create-group-services';
 import type { GroupConsumers } from '@relevo/groups/relayed/group-consumers';
-import type { Component } from '@relevo/node/component';
+import type { NodeComponent } from '@relevo/node/component';
 import { GroupsService as methods } from '@relevo/rpc/gen/client/groups';
-import type { Topics } from '@relevo/services/core/topics';
-import type { Transactions } from '@relevo/transactions/services/transactions';
+import type { TopicMetadataService } from '@relevo/services/core/topics';
+import type { TransactionService } from '@relevo/transactions/services/transactions';
 import { groupAdminRoutes } from './group-admin-door.ts';
 import { groupConsumeRoute } from './group-consume-door.ts';
 import {
-  commitAnswer,
-  commitOf,
-  fetchAnswer,
-  fetchOf,
+  toCommitResponse,
+  toCommitRequest,
+  toOffsetFetchResponse,
+  toOffsetFetchRequest,
   memberCallOf,
   memberResponseOf,
 } from './group-messages.ts';
 import { grpcCaller } from './grpc-caller.ts';
 
 export interface GroupDoorDeps extends GroupServices {
-  readonly topics: Topics;
-  readonly transactions: Transactions;
+  readonly topics: TopicMetadataService;
+  readonly transactions: TransactionService;
   readonly groupConsumers: GroupConsumers;
 }
 
-export const groupsOverGrpc = (deps: GroupDoorDeps): Component => ({
+export const groupsOverGrpc = (deps: GroupDoorDeps): NodeComponent => ({
   name: 'groups over gRPC',
   routes: () => [
     ...groupRoutes(deps),
@@ -67,24 +67,28 @@ const groupRoutes = ({
   }),
   route(methods.commitOffsets, async (request, context) => {
     checkGroupId(request.group);
-    const commit = commitOf(request);
-    return commitAnswer(await groupService.callHere(grpcCaller(context), 'commitOffsets', commit));
+    const commit = toCommitRequest(request);
+    return toCommitResponse(
+      await groupService.callHere(grpcCaller(context), 'commitOffsets', commit),
+    );
   }),
   route(
     methods.commitInTransaction,
     async ({ transactionalId, commit, isPermanent, ...producer }, context) => {
       if (commit === undefined) throw new ApiError('INVALID_REQUEST', 'the request has no commit');
       const retentionMs = isPermanent === true ? Number.MAX_SAFE_INTEGER : undefined;
-      const request = { ...commitOf(commit), retentionMs, producer, isAnonymous: false };
+      const request = { ...toCommitRequest(commit), retentionMs, producer, isAnonymous: false };
       const transaction = { transactionalId, adds: true };
-      return commitAnswer(
+      return toCommitResponse(
         await transactions.commitOffsets(grpcCaller(context), request, transaction),
       );
     },
   ),
   route(methods.fetchOffsets, async (request, context) => {
     checkGroupId(request.group);
-    const fetch = fetchOf(request);
-    return fetchAnswer(await groupService.callHere(grpcCaller(context), 'fetchOffsets', fetch));
+    const fetch = toOffsetFetchRequest(request);
+    return toOffsetFetchResponse(
+      await groupService.callHere(grpcCaller(context), 'fetchOffsets', fetch),
+    );
   }),
 ];

@@ -28,7 +28,7 @@ export const orUndefined = (text: string): string | undefined => (text === '' ? 
 
 export function memberCallOf({ correlationId, request }: MemberRequest): MemberCall {
   if (request.case === undefined) return { correlationId };
-  if (request.case === 'commit') return { correlationId, commit: commitOf(request.value) };
+  if (request.case === 'commit') return { correlationId, commit: toCommitRequest(request.value) };
   if (request.case === 'renewal') return { correlationId, renewal: request.value.members };
   const message = request.value;
   const heartbeat = {
@@ -59,7 +59,7 @@ export function memberResponseOf({
     error: ERRORS[error?.code ?? 'NONE'].number,
     message: error?.message ?? '',
     heartbeat: heartbeat && { ...heartbeat, assignment: topics && { topics } },
-    commit: commit && commitAnswer(commit),
+    commit: commit && toCommitResponse(commit),
     renewal: renewal && { members: renewal.map(renewalAnswer) },
   };
 }
@@ -74,7 +74,7 @@ const renewalAnswer = (answer: ConsumerHeartbeatAnswer | undefined): GroupHeartb
   reason: '',
 });
 
-export const commitOf = ({ offsets, ...claim }: CommitOffsetsRequest): CommitOffsets => ({
+export const toCommitRequest = ({ offsets, ...claim }: CommitOffsetsRequest): CommitOffsets => ({
   ...claim,
   instanceId: undefined,
   offsets: offsets.map(offsetOf),
@@ -93,14 +93,14 @@ const offsetOf = (offset: CommittedOffset): OffsetToCommit => ({
   metadata: offset.metadata,
 });
 
-export const commitAnswer = (refusals: readonly OffsetRefusal[]): CommitOffsetsResponse =>
+export const toCommitResponse = (refusals: readonly OffsetRefusal[]): CommitOffsetsResponse =>
   commitOffsetsResponse({
     errors: refusals.map(({ code, ...refusal }) =>
       offsetError({ ...refusal, error: ERRORS[code].number }),
     ),
   });
 
-export const fetchOf = ({ topics, ...claim }: FetchOffsetsRequest): FetchOffsets => ({
+export const toOffsetFetchRequest = ({ topics, ...claim }: FetchOffsetsRequest): FetchOffsets => ({
   ...claim,
   instanceId: undefined,
   topics: topics.length === 0 ? undefined : topics,
@@ -110,7 +110,7 @@ export const fetchOf = ({ topics, ...claim }: FetchOffsetsRequest): FetchOffsets
  * Builds the response to `FetchOffsets`. Throws UNSTABLE_OFFSET_COMMIT if an open transaction may
  * change one of the offsets.
  */
-export function fetchAnswer(offsets: readonly FetchedOffset[]): FetchOffsetsResponse {
+export function toOffsetFetchResponse(offsets: readonly FetchedOffset[]): FetchOffsetsResponse {
   const unstable = offsets.find(({ isUnstable }) => isUnstable);
   if (unstable !== undefined) {
     const message = `an open transaction has an offset for ${partitionName(unstable.topic, unstable.partition)}: try again when it has ended`;

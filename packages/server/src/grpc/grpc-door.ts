@@ -1,5 +1,5 @@
 /** The gRPC services for clients, as components of a node. */
-import type { Component } from '@relevo/node/component';
+import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { NodeDeps } from '@relevo/node/node-deps';
 import type { SecurityServices } from '@relevo/services/security/create-security';
@@ -15,12 +15,12 @@ import { metadataRoutes } from './metadata-door.ts';
 import type { MetadataDoorDeps } from './metadata-door.ts';
 import { movesRoutes } from './moves-door.ts';
 import type { MovesDoorDeps } from './moves-door.ts';
-import { plainRoutes } from './plain-door.ts';
-import type { PlainDoorDeps } from './plain-door.ts';
+import { relayRoutes } from './plain-door.ts';
+import type { RelayDoorDeps } from './plain-door.ts';
 import { ProduceDoor } from './produce-door.ts';
 import type { ProduceDoorDeps } from './produce-door.ts';
 import { securityRoutes } from './security-door.ts';
-import { UnadvertisedNames } from './unadvertised-names.ts';
+import { UnadvertisedHostHints } from './unadvertised-names.ts';
 
 /** Creates the gRPC services for metadata and administration, which both brokers and controllers serve. */
 export function metadataOverGrpc(
@@ -32,8 +32,8 @@ export function metadataOverGrpc(
     BalancerDoorDeps &
     SecurityServices &
     Omit<MetadataDoorDeps, 'names'>,
-): Component {
-  const names = new UnadvertisedNames(deps.logger, config['advertised.grpc']);
+): NodeComponent {
+  const names = new UnadvertisedHostHints(deps.logger, config['advertised.grpc']);
   return {
     name: 'metadata over gRPC',
     routes: () => [
@@ -48,11 +48,13 @@ export function metadataOverGrpc(
 }
 
 /** Creates a broker's gRPC services for producing and fetching, both as encoded batches and as single records. */
-export function recordsOverGrpc(deps: ProduceDoorDeps & FetchDoorDeps & PlainDoorDeps): Component {
+export function recordsOverGrpc(
+  deps: ProduceDoorDeps & FetchDoorDeps & RelayDoorDeps,
+): NodeComponent {
   const produce = new ProduceDoor(deps);
   const fetch = new FetchDoor(deps);
   return {
     name: 'records over gRPC',
-    routes: () => [...produce.routes(), ...fetch.routes(), ...plainRoutes(deps)],
+    routes: () => [...produce.routes(), ...fetch.routes(), ...relayRoutes(deps)],
   };
 }

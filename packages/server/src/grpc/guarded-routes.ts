@@ -15,7 +15,7 @@ import type {
   StreamEvents,
 } from '@relevo/base/ports';
 import type { ListenerSecurity } from '@relevo/node/config/listener-security';
-import { Revocation } from '@relevo/services/core/caller';
+import { AccessRevokedError } from '@relevo/services/core/caller';
 import type { SecurityServices } from '@relevo/services/security/create-security';
 import { payloadBytes } from '@relevo/services/security/quotas';
 import type { Login } from '@relevo/services/security/sessions';
@@ -32,7 +32,7 @@ const BEFORE_RESTORE: readonly RegExp[] = [
   /\.Admin\/(AlterBrokerSettings|UnregisterBroker|AddVoter|RemoveVoter)$/,
 ];
 
-export type GuardDeps = SecurityServices &
+export type RouteGuardDeps = SecurityServices &
   Pick<Ports, 'clock' | 'timers' | 'cryptography' | 'random'>;
 
 /**
@@ -42,24 +42,24 @@ export type GuardDeps = SecurityServices &
 export function guardedRoutes(
   routes: readonly Route[],
   security: ListenerSecurity,
-  deps: GuardDeps,
+  deps: RouteGuardDeps,
 ): Route[] {
   const door = new LoginDoor(security, deps);
-  const guard = new Guard(door, deps);
+  const guard = new RouteGuard(door, deps);
   return [
     door.route(),
     ...routes.map((each) => (each.method.audience === 'client' ? guard.around(each) : each)),
   ];
 }
 
-class Guard {
+class RouteGuard {
   readonly #door: LoginDoor;
-  readonly #deps: GuardDeps;
+  readonly #deps: RouteGuardDeps;
   readonly #logins = new WeakMap<CallContext, Login>();
   /** Connections that were already charged to the `connection_creation_rate` quota. */
   readonly #counted = new WeakSet<Origin>();
 
-  constructor(door: LoginDoor, deps: GuardDeps) {
+  constructor(door: LoginDoor, deps: RouteGuardDeps) {
     this.#door = door;
     this.#deps = deps;
   }
@@ -147,7 +147,7 @@ class Guard {
       const hasExpired =
         login.expiresMs !== undefined && reason.code === 'SASL_AUTHENTICATION_FAILED';
       stream.cancel(
-        hasExpired ? new RpcError('UNAVAILABLE', reason.message) : new Revocation(reason),
+        hasExpired ? new RpcError('UNAVAILABLE', reason.message) : new AccessRevokedError(reason),
       );
     });
     const context = { ...admitted, principal: session.principal };
@@ -177,7 +177,7 @@ class Guard {
         events.onEnd(
           rejection === undefined
             ? error
-            : new Revocation(new ApiError('SASL_AUTHENTICATION_FAILED', rejection)),
+            : new AccessRevokedError(new ApiError('SASL_AUTHENTICATION_FAILED', rejection)),
         );
       },
     };

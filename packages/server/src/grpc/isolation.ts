@@ -1,12 +1,12 @@
 import { ApiError } from '@relevo/base/errors';
 import { Isolation } from '@relevo/rpc/gen/client/fetch';
-import type { ReadEnd } from '@relevo/services/core/fetches';
+import type { ReadIsolation } from '@relevo/services/core/fetches';
 
 /**
  * Maps an isolation level to how far a request may read: the last stable offset (`stable`) or the
  * high watermark (`committed`). Throws INVALID_REQUEST for an unknown level.
  */
-export function readEndOf(isolation: number, byDefault: ReadEnd): ReadEnd {
+export function readIsolationOf(isolation: number, byDefault: ReadIsolation): ReadIsolation {
   if (isolation === Isolation.ISOLATION_UNSPECIFIED) return byDefault;
   if (isolation === Isolation.READ_COMMITTED) return 'stable';
   if (isolation === Isolation.READ_UNCOMMITTED) return 'committed';

@@ -14,11 +14,15 @@ import { rpcErrorOf } from '@relevo/base/rpc-error';
 import type { ListenerSecurity } from '@relevo/node/config/listener-security';
 import { LoginService } from '@relevo/rpc/gen/client/security';
 import type { AuthenticateRequest, AuthenticateResponse } from '@relevo/rpc/gen/client/security';
-import { LOGIN_BYTES_MAX, LOGIN_TIMEOUT_MS, loginRefusal } from '@relevo/services/security/logins';
-import type { Applicant } from '@relevo/services/security/logins';
+import {
+  LOGIN_BYTES_MAX,
+  LOGIN_TIMEOUT_MS,
+  authenticationError,
+} from '@relevo/services/security/logins';
+import type { UnauthenticatedClient } from '@relevo/services/security/logins';
 import { beginSasl } from '@relevo/services/security/sasl';
 import type { SaslDeps, SaslStep } from '@relevo/services/security/sasl';
-import type { Login, Session, Sessions } from '@relevo/services/security/sessions';
+import type { Login, AuthSession, AuthSessions } from '@relevo/services/security/sessions';
 import { grpcCaller } from './grpc-caller.ts';
 
 const TICKET = 'Ticket ';
@@ -30,7 +34,7 @@ const EXCHANGES_MAX = 1000;
 
 export interface LoginDoorDeps extends SaslDeps {
   readonly timers: Timers;
-  readonly sessions: Sessions;
+  readonly sessions: AuthSessions;
 }
 
 export class LoginDoor {
@@ -73,7 +77,7 @@ export class LoginDoor {
     );
   }
 
-  #applicant(context: CallContext): Applicant {
+  #applicant(context: CallContext): UnauthenticatedClient {
     return { caller: grpcCaller(context), security: this.#security, tls: context.origin.tls };
   }
 
@@ -94,14 +98,14 @@ export class LoginDoor {
     };
     if (this.#exchanges.add(giveUp).size > EXCHANGES_MAX) this.#exchanges.values().next().value?.();
     let expected: SaslStep | 'first' | 'nothing' = 'first';
-    let session: Session | undefined;
+    let session: AuthSession | undefined;
     let authorization = '';
     const take = async ({ mechanism, token }: AuthenticateRequest): Promise<void> => {
       if (expected === 'nothing')
         throw new ApiError('ILLEGAL_SASL_STATE', 'the login expects no message now');
       // Check the size again: the route's `requestBytesMax` sees only the compressed size.
       if (token.length > LOGIN_BYTES_MAX)
-        throw loginRefusal(`a message of a login has at most ${LOGIN_BYTES_MAX} bytes`);
+        throw authenticationError(`a message of a login has at most ${LOGIN_BYTES_MAX} bytes`);
       const step =
         expected === 'first'
           ? beginSasl(this.#deps, this.#applicant(context), mechanism)

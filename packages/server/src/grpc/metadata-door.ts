@@ -2,7 +2,7 @@
 import { ERRORS } from '@relevo/base/errors';
 import { RpcError, route } from '@relevo/base/ports';
 import type { Codec, Route } from '@relevo/base/ports';
-import { addingOf, removingOf } from '@relevo/controller/moves/moves';
+import { addingReplicasOf, removingReplicasOf } from '@relevo/controller/moves/moves';
 import {
   MetadataService as methods,
   partitionMetadata,
@@ -13,22 +13,22 @@ import type {
   MetadataUpdate,
   TopicMetadata,
 } from '@relevo/rpc/gen/client/metadata';
-import type { Admin } from '@relevo/services/core/admin';
-import { everLed } from '@relevo/services/core/metadata-watches';
+import type { ClusterAdminService } from '@relevo/services/core/admin';
+import { partitionsEverLed } from '@relevo/services/core/metadata-watches';
 import type { MetadataChange, MetadataWatches } from '@relevo/services/core/metadata-watches';
 import { distinct } from '@relevo/services/core/request-limits';
-import { SharedAnswers } from '@relevo/services/core/shared-answers';
-import type { MissingTopic, Topic, Topics } from '@relevo/services/core/topics';
-import type { Sessions } from '@relevo/services/security/sessions';
+import { MetadataResponseCache } from '@relevo/services/core/shared-answers';
+import type { MissingTopic, Topic, TopicMetadataService } from '@relevo/services/core/topics';
+import type { AuthSessions } from '@relevo/services/security/sessions';
 import { grpcCaller } from './grpc-caller.ts';
-import type { UnadvertisedNames } from './unadvertised-names.ts';
+import type { UnadvertisedHostHints } from './unadvertised-names.ts';
 
 export interface MetadataDoorDeps {
-  readonly topics: Topics;
+  readonly topics: TopicMetadataService;
   readonly watches: MetadataWatches;
-  readonly admin: Admin;
-  readonly sessions: Sessions;
-  readonly names: UnadvertisedNames;
+  readonly admin: ClusterAdminService;
+  readonly sessions: AuthSessions;
+  readonly names: UnadvertisedHostHints;
 }
 
 export function metadataRoutes({
@@ -38,8 +38,8 @@ export function metadataRoutes({
   sessions,
   names,
 }: MetadataDoorDeps): Route[] {
-  const answers = new SharedAnswers<ClusterMetadata>();
-  const snapshots = new SharedAnswers<MetadataUpdate>();
+  const answers = new MetadataResponseCache<ClusterMetadata>();
+  const snapshots = new MetadataResponseCache<MetadataUpdate>();
   const get = { ...methods.getMetadata, response: sharing(methods.getMetadata.response, answers) };
   const watch = {
     ...methods.watchMetadata,
@@ -76,11 +76,11 @@ export function metadataRoutes({
 
 const sharing = <Answer extends object>(
   codec: Codec<Answer>,
-  shared: SharedAnswers<Answer>,
+  shared: MetadataResponseCache<Answer>,
 ): Codec<Answer> => ({
   decode: (bytes) => codec.decode(bytes),
   encode: (answer, allocate) =>
-    shared.bytesOf(answer, () => codec.encode(answer)) ?? codec.encode(answer, allocate),
+    shared.encodingOf(answer, () => codec.encode(answer)) ?? codec.encode(answer, allocate),
 });
 
 const updateOf = ({ changed, ...change }: MetadataChange): MetadataUpdate => ({
@@ -98,18 +98,18 @@ const updateOf = ({ changed, ...change }: MetadataChange): MetadataUpdate => ({
 const changes = new WeakMap<readonly number[], TopicMetadata>();
 
 function viewChanged(topic: Topic, numbers: readonly number[]): TopicMetadata {
-  const view = changes.get(numbers) ?? viewTopic(topic, everLed(topic, numbers));
+  const view = changes.get(numbers) ?? toTopicView(topic, partitionsEverLed(topic, numbers));
   changes.set(numbers, view);
   return view;
 }
 
 function entryOf(found: Topic | MissingTopic): TopicMetadata {
-  if (!('error' in found)) return viewTopic(found, everLed(found));
+  if (!('error' in found)) return toTopicView(found, partitionsEverLed(found));
   return topicMetadata({ name: found.name, error: ERRORS[found.error].number });
 }
 
 /** The topic with all its partitions, or only the given ones. */
-export const viewTopic = (
+export const toTopicView = (
   { name, id: topicId, partitions }: Topic,
   numbers: readonly number[] = [...partitions.keys()],
 ): TopicMetadata =>
@@ -119,7 +119,10 @@ export const viewTopic = (
     partitionCount: partitions.length,
     partitions: numbers.map((partition) => {
       const known = partitions[partition];
-      const move = known?.move && { adding: addingOf(known), removing: removingOf(known) };
+      const move = known?.move && {
+        adding: addingReplicasOf(known),
+        removing: removingReplicasOf(known),
+      };
       return partitionMetadata({ partition, ...known, ...move });
     }),
   });

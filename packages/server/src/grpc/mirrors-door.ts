@@ -1,13 +1,13 @@
-/** Handlers for the gRPC service `Mirrors`, which manages replication from other clusters. */
+/** Handlers for the gRPC service `MirrorAdmin`, which manages replication from other clusters. */
 import { route } from '@relevo/base/ports';
 import type { MessageStream, StreamEvents } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
-import type { Mirrors } from '@relevo/mirrors/create-mirrors';
-import type { Component } from '@relevo/node/component';
+import type { MirrorAdmin } from '@relevo/mirrors/create-mirrors';
+import type { NodeComponent } from '@relevo/node/component';
 import { MirrorsService as methods } from '@relevo/rpc/gen/client/mirrors';
 import { grpcCaller as caller } from './grpc-caller.ts';
 
-export const mirrorsOverGrpc = (mirrors: Mirrors): Component => ({
+export const mirrorsOverGrpc = (mirrors: MirrorAdmin): NodeComponent => ({
   name: 'mirrors over gRPC',
   routes: () => [
     route(methods.createMirror, (request, call) => mirrors.create(caller(call), request)),

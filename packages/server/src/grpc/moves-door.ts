@@ -1,13 +1,13 @@
-/** Handlers for the gRPC service `Moves`, which reassigns replicas between brokers. */
+/** Handlers for the gRPC service `ReassignmentService`, which reassigns replicas between brokers. */
 import { ERRORS } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import { MovesService as methods } from '@relevo/rpc/gen/client/moves';
-import type { Moves } from '@relevo/services/core/moves';
+import type { ReassignmentService } from '@relevo/services/core/moves';
 import { grpcCaller } from './grpc-caller.ts';
 
 export interface MovesDoorDeps {
-  readonly moves: Moves;
+  readonly moves: ReassignmentService;
 }
 
 export const movesRoutes = ({ moves }: MovesDoorDeps): Route[] => [

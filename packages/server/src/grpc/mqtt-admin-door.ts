@@ -3,14 +3,14 @@ import { route } from '@relevo/base/ports';
 import { MQTT_PAGE_DEFAULT } from '@relevo/domain/mqtt-clients';
 import type { MqttClient } from '@relevo/domain/mqtt-clients';
 import type { MqttServices } from '@relevo/mqtt/services/create-mqtt';
-import type { Component } from '@relevo/node/component';
+import type { NodeComponent } from '@relevo/node/component';
 import { MqttAdminService } from '@relevo/rpc/gen/client/mqtt';
 import type { MqttClientSummary } from '@relevo/rpc/gen/client/mqtt';
 import { grpcCaller } from './grpc-caller.ts';
 
 export const mqttClientsOverGrpc = ({
   mqttClients,
-}: Pick<MqttServices, 'mqttClients'>): Component => ({
+}: Pick<MqttServices, 'mqttClients'>): NodeComponent => ({
   name: 'MQTT clients over gRPC',
   routes: () => [
     route(MqttAdminService.listMqttClients, async (query, context) => {

@@ -3,7 +3,7 @@ import { ApiError, ERRORS } from '@relevo/base/errors';
 import { RpcError, route } from '@relevo/base/ports';
 import type { MessageStream, Route, StreamEvents } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
-import type { NamedOutcome, NamedSends } from '@relevo/queues/names/named-sends';
+import type { NamedSendOutcome, NamedJobSends } from '@relevo/queues/names/named-sends';
 import { FetchService } from '@relevo/rpc/gen/client/fetch';
 import type { ConsumeRequest, ConsumedRecords } from '@relevo/rpc/gen/client/fetch';
 import { ProduceService, sendOnceOutcome } from '@relevo/rpc/gen/client/produce';
@@ -13,7 +13,7 @@ import { ReadError } from '@relevo/services/relay/records';
 import type { ConsumeRequest as Wanted } from '@relevo/services/relay/records';
 import type { Relay } from '@relevo/services/relay/relay';
 import { grpcCaller } from './grpc-caller.ts';
-import { readEndOf } from './isolation.ts';
+import { readIsolationOf } from './isolation.ts';
 
 const STATUSES = {
   unavailable: 'UNAVAILABLE',
@@ -21,12 +21,12 @@ const STATUSES = {
   tooLarge: 'RESOURCE_EXHAUSTED',
 } as const;
 
-export interface PlainDoorDeps {
+export interface RelayDoorDeps {
   readonly relay: Relay;
-  readonly namedSends: NamedSends;
+  readonly namedSends: NamedJobSends;
 }
 
-export const plainRoutes = (deps: PlainDoorDeps): Route[] => [
+export const relayRoutes = (deps: RelayDoorDeps): Route[] => [
   route(ProduceService.send, async (request, context) => ({
     receipts: await deps.relay.send(grpcCaller(context), request),
   })),
@@ -34,23 +34,23 @@ export const plainRoutes = (deps: PlainDoorDeps): Route[] => [
     outcomes: (await deps.namedSends.send(grpcCaller(context), request)).map(outcomeMessage),
   })),
   route(FetchService.consume, (request, stream, context) =>
-    openConsume(deps.relay, grpcCaller(context), request, stream),
+    openConsumeStream(deps.relay, grpcCaller(context), request, stream),
   ),
 ];
 
-function outcomeMessage(one: NamedOutcome): SendOnceOutcome {
+function outcomeMessage(one: NamedSendOutcome): SendOnceOutcome {
   if (one instanceof ApiError)
     return sendOnceOutcome({ error: ERRORS[one.code].number, message: one.message });
   return sendOnceOutcome('receipt' in one ? { ...one, message: one.warning ?? '' } : one);
 }
 
-export function openConsume(
+export function openConsumeStream(
   relay: Relay,
   caller: Caller,
   request: ConsumeRequest,
   stream: Pick<MessageStream<ConsumedRecords>, 'send' | 'end' | 'cancel'>,
 ): Pick<StreamEvents<never>, 'onDrain' | 'onEnd'> {
-  const upTo = readEndOf(request.isolation, 'stable');
+  const upTo = readIsolationOf(request.isolation, 'stable');
   const wanted = { ...request, upTo, from: startOf(request) };
   const consumer = relay.consume(caller, wanted, {
     records: (records) => stream.send({ records }),

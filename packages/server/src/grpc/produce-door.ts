@@ -9,16 +9,16 @@ import {
   type ProduceResponse,
 } from '@relevo/rpc/gen/client/produce';
 import type { Caller } from '@relevo/services/core/caller';
-import type { ProducerIds } from '@relevo/services/core/producer-ids';
-import type { AppendOutcome, Produces } from '@relevo/services/core/produces';
-import type { Topics } from '@relevo/services/core/topics';
+import type { ProducerIdAllocator } from '@relevo/services/core/producer-ids';
+import type { AppendOutcome, ProduceRequestHandler } from '@relevo/services/core/produces';
+import type { TopicMetadataService } from '@relevo/services/core/topics';
 import { grpcCaller } from './grpc-caller.ts';
 import { ProduceStream } from './produce-stream.ts';
 
 export interface ProduceDoorDeps {
-  readonly produces: Produces;
-  readonly producerIds: ProducerIds;
-  readonly topics: Topics;
+  readonly produces: ProduceRequestHandler;
+  readonly producerIds: ProducerIdAllocator;
+  readonly topics: TopicMetadataService;
 }
 
 export class ProduceDoor {
@@ -52,7 +52,7 @@ export class ProduceDoor {
     const detach = produces.attach(producer);
     return {
       onMessage: (request) => {
-        producer.took();
+        producer.countRequest();
         const done = (outcome: AppendOutcome): void => {
           const isSilent = request.acks === 0 && outcome.kind === 'appended';
           producer.settle(isSilent ? undefined : this.#response(request, outcome, caller));

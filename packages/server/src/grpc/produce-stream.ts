@@ -20,7 +20,7 @@ export class ProduceStream {
   }
 
   /** Counts a new produce request as unanswered. Call `settle` when it is complete. */
-  took(): void {
+  countRequest(): void {
     this.#inFlight += 1;
   }
 

@@ -4,27 +4,27 @@ import type { Route } from '@relevo/base/ports';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import type { GroupService } from '@relevo/groups/group-service';
 import type { JobRetries } from '@relevo/http-server/inspection/job-retries';
-import type { Component } from '@relevo/node/component';
-import type { JobCalls } from '@relevo/queues/names/job-calls';
+import type { NodeComponent } from '@relevo/node/component';
+import type { SingleJobService } from '@relevo/queues/names/job-calls';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
-import type { Work } from '@relevo/queues/services/relayed-worker';
-import type { Workers } from '@relevo/queues/services/workers';
+import type { WorkerStreamHandler } from '@relevo/queues/services/relayed-worker';
+import type { WorkerStreams } from '@relevo/queues/services/workers';
 import { QueueAdminService as methods } from '@relevo/rpc/gen/client/queue-admin';
 import type { QueueJobStatus } from '@relevo/rpc/gen/client/queue-admin';
 import { QueuesService } from '@relevo/rpc/gen/client/queues';
-import { listed, resetWith } from './group-admin-door.ts';
+import { toListedGroup, serveOffsetReset } from './group-admin-door.ts';
 import { grpcCaller } from './grpc-caller.ts';
 
 export interface QueueDoorDeps {
   readonly groupService: GroupService;
   readonly queues: QueueAdmin;
   readonly jobRetries: JobRetries;
-  readonly jobCalls: JobCalls;
-  readonly workers: Workers;
-  readonly work: Work;
+  readonly jobCalls: SingleJobService;
+  readonly workers: WorkerStreams;
+  readonly work: WorkerStreamHandler;
 }
 
-export const queuesOverGrpc = ({ workers, work, ...deps }: QueueDoorDeps): Component => ({
+export const queuesOverGrpc = ({ workers, work, ...deps }: QueueDoorDeps): NodeComponent => ({
   name: 'queues over gRPC',
   routes: () => [
     route(QueuesService.work, (stream, context) => work(grpcCaller(context), stream)),
@@ -44,7 +44,10 @@ const adminRoutes = ({
 }: Omit<QueueDoorDeps, 'workers' | 'work'>): Route[] => [
   route(methods.listQueues, async ({ states }, context) => {
     const { groups, missingBrokers } = await groupService.list(grpcCaller(context), states);
-    return { groups: groups.filter(({ type }) => type === 'share').map(listed), missingBrokers };
+    return {
+      groups: groups.filter(({ type }) => type === 'share').map(toListedGroup),
+      missingBrokers,
+    };
   }),
   route(methods.describeQueue, async ({ group }, context) => {
     const { members, partitions, ...queue } = await queues.describe(grpcCaller(context), group);
@@ -66,7 +69,9 @@ const adminRoutes = ({
   route(methods.alterQueue, async (change, context) => ({
     settings: await queues.alter(grpcCaller(context), change.group, () => change),
   })),
-  route(methods.resetQueue, (request, context) => resetWith(queues, grpcCaller(context), request)),
+  route(methods.resetQueue, (request, context) =>
+    serveOffsetReset(queues, grpcCaller(context), request),
+  ),
   route(methods.deleteQueue, async ({ group }, context) => {
     await queues.delete(grpcCaller(context), group);
     return {};

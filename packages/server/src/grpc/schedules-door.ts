@@ -1,11 +1,11 @@
-/** Handlers for the gRPC service `Schedules`. */
+/** Handlers for the gRPC service `ScheduleService`. */
 import { route } from '@relevo/base/ports';
-import type { Component } from '@relevo/node/component';
-import type { Schedules } from '@relevo/queues/schedules/schedules';
+import type { NodeComponent } from '@relevo/node/component';
+import type { ScheduleService } from '@relevo/queues/schedules/schedules';
 import { SchedulesService, scheduleSummary } from '@relevo/rpc/gen/client/schedules';
 import { grpcCaller } from './grpc-caller.ts';
 
-export const schedulesOverGrpc = (schedules: Schedules): Component => ({
+export const schedulesOverGrpc = (schedules: ScheduleService): NodeComponent => ({
   name: 'schedules over gRPC',
   routes: () => [
     route(SchedulesService.declareSchedule, async (request, context) => ({

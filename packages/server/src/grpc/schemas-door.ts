@@ -1,6 +1,6 @@
 /** Handlers for the gRPC service `Schemas`, the schema registry. */
 import { route } from '@relevo/base/ports';
-import type { Component } from '@relevo/node/component';
+import type { NodeComponent } from '@relevo/node/component';
 import { SchemasService as methods } from '@relevo/rpc/gen/client/schemas';
 import type { SchemaServices } from '@relevo/services/schemas/create-schemas';
 import { grpcCaller as caller } from './grpc-caller.ts';
@@ -9,7 +9,7 @@ export const schemasOverGrpc = ({
   schemas,
   schemaChanges: changes,
   violations,
-}: SchemaServices): Component => ({
+}: SchemaServices): NodeComponent => ({
   name: 'schemas over gRPC',
   routes: () => [
     route(methods.listSubjects, (query, call) => schemas.listSubjects(caller(call), query)),

@@ -4,12 +4,12 @@ import type { Route } from '@relevo/base/ports';
 import { SecurityService as methods, passwordHash } from '@relevo/rpc/gen/client/security';
 import { checkCount } from '@relevo/services/core/request-limits';
 import type { SecurityServices } from '@relevo/services/security/create-security';
-import { CHANGES_MAX } from '@relevo/services/security/security-admin';
-import type { Part } from '@relevo/services/security/security-admin';
+import { SECURITY_CHANGES_MAX } from '@relevo/services/security/security-admin';
+import type { SecuritySection } from '@relevo/services/security/security-admin';
 import {
   aclRecord,
-  checkCanMatch,
-  memberRecord,
+  checkAclCanMatch,
+  roleMemberRecord,
   passwordRecord,
   quotaRecord,
 } from '@relevo/services/security/security-records';
@@ -32,21 +32,21 @@ export const securityRoutes = ({ securityAdmin, passwords }: SecurityServices): 
   }),
   route(methods.alterSecurity, async ({ changeId, setQuotas, ...others }, context) => {
     const count = Object.values(others).reduce((sum, { length }) => sum + length, 0);
-    checkCount('changes', count + setQuotas.length, CHANGES_MAX);
-    const parts: Part[] =
+    checkCount('changes', count + setQuotas.length, SECURITY_CHANGES_MAX);
+    const parts: SecuritySection[] =
       setQuotas.length === 0 ? ['acls'] : count === 0 ? ['quotas'] : ['acls', 'quotas'];
     await securityAdmin.alter(
       grpcCaller(context),
       parts,
       (state) => {
-        others.addAcls.forEach(checkCanMatch);
+        others.addAcls.forEach(checkAclCanMatch);
         return [
           ...securityAdmin.deletionOf(others.deleteUsers, state),
           ...others.removeAcls.map((acl) => aclRecord(acl, true)),
-          ...others.removeMembers.map((member) => memberRecord(member, true)),
+          ...others.removeMembers.map((member) => roleMemberRecord(member, true)),
           ...others.setPasswords.map((password) => passwordRecord(passwords, password)),
           ...others.addAcls.map((acl) => aclRecord(acl, false)),
-          ...others.addMembers.map((member) => memberRecord(member, false)),
+          ...others.addMembers.map((member) => roleMemberRecord(member, false)),
           ...setQuotas.map((quota) => quotaRecord(quota, quota.name, quota.rate)),
         ];
       },

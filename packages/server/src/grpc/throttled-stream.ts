@@ -9,8 +9,8 @@ import { GroupAdminService } from '@relevo/rpc/gen/client/groups';
 import { ProduceService } from '@relevo/rpc/gen/client/produce';
 import { QueuesService } from '@relevo/rpc/gen/client/queues';
 import type { Caller } from '@relevo/services/core/caller';
-import { limitedFetch, payloadBytes } from '@relevo/services/security/quotas';
-import type { Quotas } from '@relevo/services/security/quotas';
+import { capFetchToQuota, payloadBytes } from '@relevo/services/security/quotas';
+import type { ClientQuotas } from '@relevo/services/security/quotas';
 
 type ByteQuota = 'producer_byte_rate' | 'consumer_byte_rate';
 
@@ -35,7 +35,7 @@ export interface ThrottleOptions {
 
 export interface ThrottleDeps {
   readonly timers: Timers;
-  readonly quotas: Quotas;
+  readonly quotas: ClientQuotas;
 }
 
 export class ThrottledStream implements MessageStream<unknown> {
@@ -62,7 +62,7 @@ export class ThrottledStream implements MessageStream<unknown> {
   received(message: unknown): unknown {
     const rate = this.#rate;
     if (rate === undefined) return message;
-    if (!this.#isProducer) return limitedFetch(message, rate);
+    if (!this.#isProducer) return capFetchToQuota(message, rate);
     this.#charge(payloadBytes(message));
     return message;
   }

@@ -1,14 +1,14 @@
 /** Handlers for the gRPC services `Transactions` and `TransactionAdmin`. */
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
-import type { Component } from '@relevo/node/component';
+import type { NodeComponent } from '@relevo/node/component';
 import type { PartitionProducer } from '@relevo/node/peers/calls/transactions';
 import { TransactionAdminService, TransactionsService } from '@relevo/rpc/gen/client/transactions';
 import type { PartitionProducer as ProducerMessage } from '@relevo/rpc/gen/client/transactions';
 import type { TransactionServices } from '@relevo/transactions/services/create-transaction-services';
 import { grpcCaller } from './grpc-caller.ts';
 
-export const transactionsOverGrpc = (services: TransactionServices): Component => ({
+export const transactionsOverGrpc = (services: TransactionServices): NodeComponent => ({
   name: 'transactions over gRPC',
   routes: () => [...producerRoutes(services), ...adminRoutes(services)],
 });

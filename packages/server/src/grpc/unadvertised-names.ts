@@ -12,7 +12,7 @@ const NAMES_MAX = 64;
 /** Matches loopback addresses, which mean a different host for each client. */
 const LOOPBACK = /^(localhost|127(\.\d+){3}|\[::1\]):\d+$/i;
 
-export class UnadvertisedNames {
+export class UnadvertisedHostHints {
   readonly #logger: Logger;
   readonly #advertised: readonly ListenerAddress[];
   readonly #seen = new Set<string>();
@@ -36,7 +36,7 @@ export class UnadvertisedNames {
       advertised,
       hint:
         `clients that connect to ${authority} are redirected to ${advertised}. If they cannot reach ${advertised}: ` +
-        this.#whatToSet(listener, authority),
+        this.#configAdvice(listener, authority),
     });
   }
 
@@ -44,7 +44,7 @@ export class UnadvertisedNames {
    * Advises how to configure the node for clients that dial `name`. It gives the complete value of
    * advertised.grpc, which must list all listeners. The inter-broker listener keeps its address.
    */
-  #whatToSet(listener: string, name: string): string {
+  #configAdvice(listener: string, name: string): string {
     const further = [...this.#advertised, { listener: 'NAME', address: name }];
     const ownListener =
       `add another listener for these clients: add NAME://0.0.0.0:PORT to listener.grpc, make ${name} ` +

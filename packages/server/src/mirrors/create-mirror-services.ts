@@ -1,23 +1,23 @@
 /** Wires up mirrors (replication from other clusters) by adapting this broker's services to `@relevo/mirrors`. */
 import { ApiError } from '@relevo/base/errors';
 import { NO_MEMBER } from '@relevo/groups/group-service';
-import { EARLIEST, LATEST } from '@relevo/groups/log-offsets';
-import type { LogOffsets } from '@relevo/groups/log-offsets';
+import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '@relevo/groups/log-offsets';
+import type { LogOffsetLookup } from '@relevo/groups/log-offsets';
 import { createMirrors } from '@relevo/mirrors/create-mirrors';
 import type { CreateMirrorsDeps, MirrorServices } from '@relevo/mirrors/create-mirrors';
-import type { Groups } from '@relevo/node/coordinators/groups';
+import type { GroupCoordinators } from '@relevo/node/coordinators/groups';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
-import { callerFor } from '@relevo/services/core/caller';
+import { callerFromIdentity } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
-import { Candidate } from '@relevo/services/schemas/candidate';
-import { loadFormats } from '@relevo/services/schemas/parsed-schemas';
-import { checkSubject } from '@relevo/services/schemas/schemas';
+import { SubmittedSchema } from '@relevo/services/schemas/candidate';
+import { loadSchemaParsers } from '@relevo/services/schemas/parsed-schemas';
+import { checkSubjectName } from '@relevo/services/schemas/schemas';
 import type { SecurityAdmin } from '@relevo/services/security/security-admin';
 import { aclRecord } from '@relevo/services/security/security-records';
 import { listTransactions } from '@relevo/transactions/coordinator/transaction-coordinators';
 import type { TransactionCoordinators } from '@relevo/transactions/coordinator/transaction-coordinators';
 import { transactionFence } from './fence-transactions.ts';
-import { removeReaders } from './remove-readers.ts';
+import { removeSubscribedMembers } from './remove-readers.ts';
 
 type Adapted =
   | 'callerFor'
@@ -32,9 +32,9 @@ type Adapted =
 
 interface Deps extends Omit<CreateMirrorsDeps, Adapted> {
   readonly controller: ControllerAdminClient;
-  readonly groups: Groups;
+  readonly groups: GroupCoordinators;
   readonly transactions: TransactionCoordinators;
-  readonly offsets: LogOffsets;
+  readonly offsets: LogOffsetLookup;
   readonly securityAdmin: SecurityAdmin;
 }
 
@@ -42,7 +42,7 @@ export function createMirrorServices(deps: Deps): MirrorServices {
   const { controller, groups, offsets, securityAdmin, transactions, ...common } = deps;
   return createMirrors({
     ...common,
-    callerFor,
+    callerFor: callerFromIdentity,
     controller: {
       alterMirror: (change, caller: Caller | undefined) =>
         controller.for(caller ?? {}).alterMirror(change),
@@ -60,13 +60,18 @@ export function createMirrorServices(deps: Deps): MirrorServices {
             if (error instanceof ApiError && error.code === 'GROUP_ID_NOT_FOUND') return [];
             throw error;
           }),
-      removeReaders: (topics, selectsGroup) => removeReaders(groups, topics, selectsGroup),
+      removeReaders: (topics, selectsGroup) =>
+        removeSubscribedMembers(groups, topics, selectsGroup),
       beginOffsetRound: (partition, round) => groups.beginOffsetRound(partition, round),
       copyOffsets: (copy) => groups.callHere('copyOffsets', copy),
     },
     offsets: {
       find: (topic, partition, which) =>
-        offsets.find(topic, partition, which === 'earliest' ? EARLIEST : LATEST),
+        offsets.find(
+          topic,
+          partition,
+          which === 'earliest' ? EARLIEST_TIMESTAMP : LATEST_TIMESTAMP,
+        ),
     },
     abortTransactions: async (producerIds) => {
       const open = await listTransactions(transactions, { producerIds, states: ['Ongoing'] });
@@ -86,11 +91,11 @@ export function createMirrorServices(deps: Deps): MirrorServices {
       alter: (caller, decide) => securityAdmin.alter(caller, ['acls'], decide, '', []),
     },
     schemaParser: {
-      loadFormats,
-      checkSubject,
+      loadFormats: loadSchemaParsers,
+      checkSubject: checkSubjectName,
       parse: (image, remote) => {
         const settings = { mode: 'IMPORT', normalize: 'false' };
-        const candidate = new Candidate(image, { ...remote, normalize: false }, settings);
+        const candidate = new SubmittedSchema(image, { ...remote, normalize: false }, settings);
         return candidate.toStored(deps.cryptography);
       },
     },

@@ -1,12 +1,12 @@
 import type { CreateMirrorsDeps } from '@relevo/mirrors/create-mirrors';
-import { isChangeable } from '@relevo/node/config/changeable';
+import { isDynamicSetting } from '@relevo/node/config/changeable';
 import { parseSetting } from '@relevo/node/config/node-config';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
-import { textOf } from '@relevo/node/config/setting-descriptions';
+import { formatSettingValue } from '@relevo/node/config/setting-descriptions';
 
 /** This broker's settings, for the report that compares them with those of a mirror's source. */
 export const localSettings = (settings: NodeSettings): CreateMirrorsDeps['localSettings'] => ({
-  textOf: (name) => textOf(settings.current[name]),
+  textOf: (name) => formatSettingValue(settings.current[name]),
   accepts: (name, value) => 'value' in parseSetting(name, value),
-  isChangeable,
+  isChangeable: isDynamicSetting,
 });

@@ -7,32 +7,32 @@ import type { ClusterImage } from '@relevo/controller/image';
 import type { Entry } from '@relevo/coordination/carried/entries';
 import type { CreateMirrorsDeps } from '@relevo/mirrors/create-mirrors';
 import type { InternalTopics, TopicCoordinators } from '@relevo/node/coordinators/internal-topics';
-import { retrying } from '@relevo/node/coordinators/retries';
+import { retryWhile } from '@relevo/node/coordinators/retries';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { ShareDeps } from '@relevo/queues/shares/share-deps';
-import type { Access } from '@relevo/services/core/access';
+import type { AccessControl } from '@relevo/services/core/access';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
-import { importedOwner, ownerMayWrite } from '@relevo/services/core/owners';
+import { importedDeadLetterOwner, deadLetterOwnerMayWrite } from '@relevo/services/core/owners';
 import { deadLetterTopicIn } from '@relevo/queues/services/queue-checks';
 
 const RETRY_TIMEOUT_MS = 5_000;
 
 interface Deps extends RetryDeps {
   readonly image: () => ClusterImage;
-  readonly access: Access;
+  readonly access: AccessControl;
   readonly queues: ShareDeps['coordinators'];
   readonly internalTopics: InternalTopics;
   readonly controller: ControllerAdminClient;
 }
 
-export function localState(deps: Deps): CreateMirrorsDeps['localState'] {
+export function localCoordinators(deps: Deps): CreateMirrorsDeps['localState'] {
   const { image, clock, controller, access, queues } = deps;
   const { coordinators } = deps.internalTopics;
   const of = (topic: string): TopicCoordinators =>
     defined(coordinators.get(topic), `the coordinators of ${topic}`);
   const retry = <Result>(call: () => Promise<Result>): Promise<Result> => {
     const untilMs = clock.monotonicMs() + RETRY_TIMEOUT_MS;
-    return retrying(deps, () => clock.monotonicMs() < untilMs, call);
+    return retryWhile(deps, () => clock.monotonicMs() < untilMs, call);
   };
   return {
     retry,
@@ -51,7 +51,7 @@ export function localState(deps: Deps): CreateMirrorsDeps['localState'] {
           ),
     wouldWait(entry) {
       const [owner, topic] = [ownerOf(deps, entry), deadLetterTopicIn(new Map(entry.settings))];
-      return topic !== '' && owner !== undefined && !ownerMayWrite(access, owner, topic);
+      return topic !== '' && owner !== undefined && !deadLetterOwnerMayWrite(access, owner, topic);
     },
     async configure(entry, check) {
       const { group, settings } = entry;
@@ -78,5 +78,5 @@ function ownerOf(
     user === ''
       ? shareSettingsOf(image(), group).deadLetterTopic === deadLetterTopicIn(new Map(settings))
       : known?.user === user;
-  return isSame ? known : importedOwner(access, group, user);
+  return isSame ? known : importedDeadLetterOwner(access, group, user);
 }

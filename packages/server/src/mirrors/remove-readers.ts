@@ -1,9 +1,9 @@
 import { ApiError } from '@relevo/base/errors';
-import type { Groups } from '@relevo/node/coordinators/groups';
+import type { GroupCoordinators } from '@relevo/node/coordinators/groups';
 
 /** Removes from the selected consumer groups all members that subscribe to any of `topics`. Safe to retry. */
-export async function removeReaders(
-  groups: Groups,
+export async function removeSubscribedMembers(
+  groups: GroupCoordinators,
   topics: ReadonlySet<string>,
   selectsGroup: (group: string) => boolean,
 ): Promise<void> {

@@ -11,12 +11,12 @@ import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { Listener, Socket, SocketEvents, Sockets } from '@relevo/base/ports';
-import type { Component } from '@relevo/node/component';
+import type { NodeComponent } from '@relevo/node/component';
 import type { BrokerParts } from '#compiled/node-types';
 
 type Services = Pick<BrokerParts, 'relay' | 'groupConsumers'>;
 
-export function lineDoor(address: string, sockets: Sockets, services: Services): Component {
+export function lineDoor(address: string, sockets: Sockets, services: Services): NodeComponent {
   let listener: Listener | undefined;
   return {
     name: 'lines',

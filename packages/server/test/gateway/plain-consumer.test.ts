@@ -2,15 +2,15 @@ import { utf8Decode } from '@relevo/base/bytes';
 import type { Offset } from '@relevo/base/ids';
 import type { RpcError, Timers } from '@relevo/base/ports';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import type { Leaders } from '@relevo/node/peers/leaders';
+import type { PartitionLeaderCalls } from '@relevo/node/peers/leaders';
 import { consumeRequest } from '@relevo/rpc/gen/client/fetch';
 import type { ConsumeRequest } from '@relevo/rpc/gen/client/fetch';
-import { CLUSTER } from '@relevo/services/core/access';
+import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import { RECORDS_PER_TURN } from '@relevo/services/relay/decoded-batches';
 import type { RecordSink } from '@relevo/services/relay/records';
 import { Relay } from '@relevo/services/relay/relay';
 import type { RelayDeps } from '@relevo/services/relay/relay';
-import { openConsume } from '#compiled/grpc/plain-door';
+import { openConsumeStream } from '#compiled/grpc/plain-door';
 import { expect, test } from 'vitest';
 import type { PartitionWorld, TestClient } from '../partitions/partition-world.ts';
 import { compactOn, leading } from '../partitions/replicated-world.ts';
@@ -48,9 +48,9 @@ async function consume(
     from: { case: 'earliest', value: true },
     stopAtEnd: true,
   } as const;
-  openConsume(
+  openConsumeStream(
     new Relay(plainDeps(world, client)),
-    CLUSTER,
+    INTERNAL_CALLER,
     consumeRequest({ ...all, ...request }),
     {
       send: ({ records }) => into(values).records(records),
@@ -191,7 +191,7 @@ function countedRelay(deps: RelayDeps): {
   calls: { count: number; lookUps: number };
 } {
   const calls = { count: 0, lookUps: 0 };
-  const leaders: Leaders = {
+  const leaders: PartitionLeaderCalls = {
     ...deps.leaders,
     fetch: (...request) => (calls.count++, deps.leaders.fetch(...request)),
     offsets: (...request) => (calls.lookUps++, deps.leaders.offsets(...request)),
@@ -204,7 +204,7 @@ test('many idle calls cost a leader only a few requests, and each gets the next 
     const { relay, calls } = countedRelay(plainDeps(world, client));
     const got = Array.from({ length: 500 }, (): string[] => []);
     for (const values of got) {
-      relay.consume(CLUSTER, { topic: 'orders' }, into(values));
+      relay.consume(INTERNAL_CALLER, { topic: 'orders' }, into(values));
       await world.world.sleep(0.5);
     }
     await world.world.sleep(1_000);
@@ -247,7 +247,7 @@ test('records for hundreds of calls are delivered to a few per event-loop turn',
     const read = Array.from({ length: 500 }, () => {
       const values: string[] = [];
       const count = (): unknown => sentIn.set(turn, (sentIn.get(turn) ?? 0) + 1);
-      relay.consume(CLUSTER, { topic: 'orders' }, into(values, count));
+      relay.consume(INTERNAL_CALLER, { topic: 'orders' }, into(values, count));
       return values;
     });
     await world.world.sleep(1_000);
@@ -264,7 +264,11 @@ test('several offsets of a partition can be read at the same time', () =>
     const relay = new Relay(plainDeps(world, client));
     const read = [0, 1, 2, 3].map((offset) => {
       const values: string[] = [];
-      relay.consume(CLUSTER, { topic: 'orders', from: { offset, leaderEpoch: -1 } }, into(values));
+      relay.consume(
+        INTERNAL_CALLER,
+        { topic: 'orders', from: { offset, leaderEpoch: -1 } },
+        into(values),
+      );
       return values;
     });
     const all = (): boolean => read.every((values) => values.at(-1) === 'd');
@@ -308,9 +312,9 @@ test('a call that stops at the end first sends what it has read from every leade
     const values: string[] = [];
     const end = (): void => void values.push('end');
     const from = { case: 'earliest', value: true } as const;
-    const call = openConsume(
+    const call = openConsumeStream(
       new Relay(plainDeps(world, client)),
-      CLUSTER,
+      INTERNAL_CALLER,
       consumeRequest({ topic: 'spread', from, stopAtEnd: true }),
       { send: ({ records }) => !into(values).records(records), end, cancel: end },
     );

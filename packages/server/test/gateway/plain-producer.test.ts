@@ -1,8 +1,8 @@
 import { SEND_TIMEOUT_DEFAULT_MS } from '@relevo/services/relay/plain-producer';
 import {
-  HELD_BYTES_MAX,
+  PENDING_BYTES_MAX,
   PARTITION_BYTES_MAX,
-  PARTITION_JOBS_MAX,
+  PARTITION_WRITES_MAX,
 } from '@relevo/services/relay/plain-queue';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
@@ -19,7 +19,7 @@ describe('a batch of unknown outcome', () => {
     withOrders([1], async (world, client) => {
       const sender = new PlainSender(world, client);
       const { disk } = world.process(1);
-      await world.partition(1, 'orders').log.make();
+      await world.partition(1, 'orders').log.prepareForAppends();
       // The batch is appended but not synced. Then leadership moves away and back, and the retry is
       // refused with a final error.
       disk.hang();
@@ -128,14 +128,14 @@ describe('while a partition has no leader', () => {
       const sender = new PlainSender(world, client);
       world.fence(1);
       await world.world.sleep(50);
-      const outcomes = Array.from({ length: PARTITION_JOBS_MAX + 3 }, () =>
+      const outcomes = Array.from({ length: PARTITION_WRITES_MAX + 3 }, () =>
         sender.outcome('orders', ['v'], { timeoutMs: 500 }),
       );
       const found = await Promise.all(outcomes);
       expect(found.filter((each) => each.startsWith('THROTTLED')).length).toBe(3);
       expect(
         found.filter((each) => /^(REQUEST_TIMED_OUT|LEADER_NOT_AVAILABLE)/.test(each)).length,
-      ).toBe(PARTITION_JOBS_MAX);
+      ).toBe(PARTITION_WRITES_MAX);
       world.unfence(1);
       expect(await sender.outcome('orders', ['after'])).toBe('acknowledged');
       expect(await client.values(1, 'orders')).toEqual(['after']);
@@ -155,7 +155,7 @@ describe('while a partition has no leader', () => {
       );
       const found = await Promise.all(outcomes);
       const refused = found.filter((each) => each.startsWith('THROTTLED: this broker has'));
-      expect(refused.length).toBe(90 - Math.floor(HELD_BYTES_MAX / 1_001_000));
+      expect(refused.length).toBe(90 - Math.floor(PENDING_BYTES_MAX / 1_001_000));
     }));
 
   test('a stalled topic that has reached that limit leaves room for other topics', () =>

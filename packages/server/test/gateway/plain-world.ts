@@ -4,8 +4,8 @@ import { NO_BROKER } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import { TOPIC_DEFAULTS } from '@relevo/controller/settings/topic-config';
 import { BrokerCalls } from '@relevo/node/peers/broker-calls';
-import { oldLeaders } from '@relevo/node/peers/old-leaders';
-import { Access, CLUSTER } from '@relevo/services/core/access';
+import { legacyLeaderCalls } from '@relevo/node/peers/old-leaders';
+import { AccessControl, INTERNAL_CALLER } from '@relevo/services/core/access';
 import { createFetchBudget } from '@relevo/services/core/fetch-budget';
 import type { Receipt, SendRequest } from '@relevo/services/relay/records';
 import { Relay } from '@relevo/services/relay/relay';
@@ -21,10 +21,10 @@ export const plainDeps = (
   { ports }: Pick<TestClient, 'ports'>,
 ): RelayDeps => ({
   ...ports,
-  access: new Access(),
+  access: new AccessControl(),
   fetchBudget: createFetchBudget(2 ** 30, { ...ports, metrics: new SimulatedMetrics() }),
   codecs: simulatedCodecs,
-  leaders: oldLeaders(new BrokerCalls(NO_BROKER, { ...ports, image: () => world.image })),
+  leaders: legacyLeaderCalls(new BrokerCalls(NO_BROKER, { ...ports, image: () => world.image })),
   image: () => world.image,
   untilFirstElections: () => Promise.resolve(),
   untilCurrent: () => Promise.resolve(),
@@ -46,7 +46,7 @@ export class PlainSender {
     more: Partial<SendRequest> = {},
   ): Promise<readonly Receipt[]> {
     const records = values.map((value) => ({ value: utf8Encode(value) }));
-    return this.#relay.send(CLUSTER, { topic, records, ...more });
+    return this.#relay.send(INTERNAL_CALLER, { topic, records, ...more });
   }
 
   /** Returns `CODE: message` if the call was refused, else `acknowledged`. */

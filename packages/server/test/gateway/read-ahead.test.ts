@@ -1,7 +1,7 @@
 /** The relay of a simulated broker, with the smallest budget. */
 import { defined } from '@relevo/base/assert';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import { CLUSTER } from '@relevo/services/core/access';
+import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
@@ -25,7 +25,7 @@ test('slow consumers whose read-ahead is dropped still get each record once, in 
     await client.admin.createTopic({ topic, assignment: PARTITIONS.map((id) => [id]) });
     const { relay, groupConsumers, fetchBudget } = defined(parts[0], 'a broker');
     for (const partition of PARTITIONS)
-      await relay.send(CLUSTER, {
+      await relay.send(INTERNAL_CALLER, {
         topic,
         records: Array.from({ length: RECORDS }, () => ({ partition })),
       });
@@ -44,7 +44,7 @@ test('slow consumers whose read-ahead is dropped still get each record once, in 
     const end = (error: unknown): void => expect.fail(String(error));
     for (const group of ['a', 'b', 'c']) {
       const consumer = relay.consume(
-        CLUSTER,
+        INTERNAL_CALLER,
         { topic, from: 'earliest' },
         { records: slowSink(() => consumer.drained()), end },
       );
@@ -56,7 +56,7 @@ test('slow consumers whose read-ahead is dropped still get each record once, in 
         maxRecords: 1_500,
         maxUnprocessed: 100,
       };
-      const member = groupConsumers.consume(CLUSTER, request, {
+      const member = groupConsumers.consume(INTERNAL_CALLER, request, {
         deliver: ({ records }) => take(records),
         end,
       });

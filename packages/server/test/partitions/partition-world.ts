@@ -4,7 +4,7 @@
  * broker gets them after its own delay. Tests fence and unfence brokers themselves.
  */
 import { gzipSync } from 'node:zlib';
-import { Objects } from '@relevo/archive/objects';
+import { ArchiveObjects } from '@relevo/archive/objects';
 import { utf8Decode } from '@relevo/base/bytes';
 import { ERRORS, ApiError } from '@relevo/base/errors';
 import {
@@ -62,14 +62,14 @@ import {
 import type { ProduceRequest, ProduceResponse } from '@relevo/rpc/gen/client/produce';
 import { alterPartitionsResponse } from '@relevo/rpc/gen/cluster/controller';
 import type { AlterPartitionsRequest } from '@relevo/rpc/gen/cluster/controller';
-import { Access } from '@relevo/services/core/access';
+import { AccessControl } from '@relevo/services/core/access';
 import type { Authorizer } from '@relevo/services/core/access';
 import { createFetchBudget } from '@relevo/services/core/fetch-budget';
-import { Fetches } from '@relevo/services/core/fetches';
-import { Offsets } from '@relevo/services/core/offsets';
-import { ProducerIds } from '@relevo/services/core/producer-ids';
-import { Produces } from '@relevo/services/core/produces';
-import type { Topics } from '@relevo/services/core/topics';
+import { FetchRequestHandler } from '@relevo/services/core/fetches';
+import { OffsetService } from '@relevo/services/core/offsets';
+import { ProducerIdAllocator } from '@relevo/services/core/producer-ids';
+import { ProduceRequestHandler } from '@relevo/services/core/produces';
+import type { TopicMetadataService } from '@relevo/services/core/topics';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import type { SimulatedProcess } from '@relevo/simulation/simulated-process';
 import { World } from '@relevo/simulation/world';
@@ -95,11 +95,11 @@ export interface Broker {
   readonly id: BrokerId;
   readonly ports: Ports;
   readonly manager: PartitionManager;
-  readonly produces: Produces;
-  readonly fetches: Fetches;
-  readonly offsets: Offsets;
-  readonly topics: Topics;
-  readonly producerIds: ProducerIds;
+  readonly produces: ProduceRequestHandler;
+  readonly fetches: FetchRequestHandler;
+  readonly offsets: OffsetService;
+  readonly topics: TopicMetadataService;
+  readonly producerIds: ProducerIdAllocator;
   readonly directory: LogDirectory;
   image: ClusterImage;
   epoch: BrokerEpoch | undefined;
@@ -325,7 +325,7 @@ export class PartitionWorld {
           ...ports,
           codecs,
           directory,
-          objects: new Objects(ports),
+          objects: new ArchiveObjects(ports),
           expiry: { nowMs: () => ports.clock.wallMs(), pause: () => undefined },
           commitPointers: () => Promise.reject(new Error('this world has no store')),
           alterPartitions: (request) => this.#alter(broker, request),
@@ -379,7 +379,7 @@ export class PartitionWorld {
         },
       );
       const { inFlightBytesMax, authorizer } = this.#options;
-      const access = new Access(authorizer);
+      const access = new AccessControl(authorizer);
       const topics = knownTopics(() => broker.image, access);
       const deps = { ...ports, access, topics, partitions: manager };
       const broker: Broker = {
@@ -393,11 +393,14 @@ export class PartitionWorld {
         listener: undefined,
         syncs: 0,
         manager,
-        produces: new Produces({ ...deps, inFlightBytesMax }),
-        fetches: new Fetches({ ...deps, fetchBudget: createFetchBudget(2 ** 30, ports) }),
-        offsets: new Offsets(deps),
+        produces: new ProduceRequestHandler({ ...deps, inFlightBytesMax }),
+        fetches: new FetchRequestHandler({
+          ...deps,
+          fetchBudget: createFetchBudget(2 ** 30, ports),
+        }),
+        offsets: new OffsetService(deps),
         topics,
-        producerIds: new ProducerIds({
+        producerIds: new ProducerIdAllocator({
           ...deps,
           image: () => broker.image,
           allocate: async () => {

@@ -19,7 +19,7 @@ import type {
   ProduceRequest,
   ProduceResponse,
 } from '@relevo/rpc/gen/client/produce';
-import { producerIdOf, serialOf } from '@relevo/controller/cluster/producer-id-commands';
+import { producerIdOf, producerIdCounterOf } from '@relevo/controller/cluster/producer-id-commands';
 import { describe, expect, test } from 'vitest';
 import { outcomeOf } from '../gateway/plain-world.ts';
 import { PartitionWorld } from './partition-world.ts';
@@ -357,7 +357,7 @@ describe('a producer id', () => {
   test('that somebody guessed before it was issued does not make its owner lose records', () =>
     single(async (world, client) => {
       const { producerId: first } = await client.producer(1);
-      const serial = serialOf(first);
+      const serial = producerIdCounterOf(first);
       const known = (): boolean => world.image.nextProducerId > serial + 3;
       await world.world.until('the block is known', known, 1000);
       const under = (id: number, epoch: number, value: string): Promise<ProduceResponse> =>
@@ -375,7 +375,7 @@ describe('a producer id', () => {
       const before = world.partition(1, 'orders').logEndOffset;
       for (let at = 0; at < 3; at++) {
         const given = await client.producer(1);
-        expect(serialOf(given.producerId)).toBe(serial + 1 + at);
+        expect(producerIdCounterOf(given.producerId)).toBe(serial + 1 + at);
         const answer = await under(given.producerId, given.producerEpoch, 'own');
         expect(answer).toMatchObject({ error: 0, baseOffset: before + at });
       }

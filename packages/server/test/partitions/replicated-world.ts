@@ -1,5 +1,5 @@
 /** Helpers for tests with replicated partitions. */
-import { compact } from '@relevo/simulation/compaction';
+import { compactClosedLog } from '@relevo/simulation/compaction';
 import type { PartitionWorld, TestClient } from './partition-world.ts';
 
 export const ALL: readonly number[] = [1, 2, 3];
@@ -63,7 +63,12 @@ export async function compactOn(
   await log.allowGapsBelow(upTo);
   await world.stop(id);
   world.fence(id);
-  compact({ disk: world.process(id).disk.port(), directory: '/data/orders-0', keeps, merged: 2 });
+  compactClosedLog({
+    disk: world.process(id).disk.port(),
+    directory: '/data/orders-0',
+    keeps,
+    merged: 2,
+  });
   await world.boot(id);
   return Array.from({ length: end }, (_, offset) => offset).filter(
     (offset) => offset >= upTo || keeps(offset),

@@ -19,8 +19,8 @@ import { topicNamed } from '@relevo/controller/refusals';
 import type { AuditEvent } from '@relevo/domain/audit-event';
 import type { AclMode } from '@relevo/node/config/security-config';
 import type { Caller } from './caller.ts';
-import { OPERATIONS } from './operations.ts';
-import type { Operation, Row } from './operations.ts';
+import { ACL_ACTIONS_BY_OPERATION } from './operations.ts';
+import type { Operation, RequiredAclActions } from './operations.ts';
 
 export interface Authorizer {
   /** Whether the caller may do the action on the named resource. For the type `cluster`, `name` is ''. */
@@ -34,7 +34,7 @@ export interface Authorizer {
    * Whether the action is allowed on these MQTT messages. If an authorizer lacks this method, the
    * action is checked against the topic that stores the messages.
    */
-  allowsMqtt?(caller: Caller, action: Action, messages: MqttMessages): boolean;
+  allowsMqtt?(caller: Caller, action: Action, messages: MqttAclResource): boolean;
 }
 
 /**
@@ -42,13 +42,13 @@ export interface Authorizer {
  * names match `filter`, which may be a plain name. `extent` says whether the right is needed on all
  * of them, or only on some.
  */
-export interface MqttMessages {
+export interface MqttAclResource {
   readonly filter: string;
   readonly topic: string;
   readonly extent: 'all' | 'some';
 }
 
-export interface AccessDeps {
+export interface AccessControlDeps {
   readonly mode: () => AclMode;
   readonly audit: {
     record(kind: 'denied' | 'wouldDeny', caller: Caller, facts: Partial<AuditEvent>): void;
@@ -79,7 +79,7 @@ const READS_MAX = 10_000;
  * such as one fetch on behalf of many clients. It is compared with `===`, so no client can pose as
  * it.
  */
-export const CLUSTER: Caller = {
+export const INTERNAL_CALLER: Caller = {
   principal: ANONYMOUS,
   listener: '',
   address: '',
@@ -87,14 +87,14 @@ export const CLUSTER: Caller = {
   protocol: 'cluster',
 };
 
-export class Access {
+export class AccessControl {
   readonly #authorizer: Authorizer | undefined;
-  readonly #deps: AccessDeps | undefined;
-  readonly #watched = new Map<Principal, Watched>();
+  readonly #deps: AccessControlDeps | undefined;
+  readonly #watchedReads = new Map<Principal, Watched>();
   readonly #listeners: (() => void)[] = [];
 
   /** Without an `authorizer`, everything is allowed. Without `deps`, nothing is written to the audit log. */
-  constructor(authorizer?: Authorizer, deps?: AccessDeps) {
+  constructor(authorizer?: Authorizer, deps?: AccessControlDeps) {
     this.#authorizer = authorizer;
     this.#deps = deps;
   }
@@ -105,7 +105,7 @@ export class Access {
 
   /** Whether the caller is exempt from ACLs: they are off, or the caller is the cluster itself. */
   isOpen(caller: Caller): boolean {
-    return caller === CLUSTER || this.mode === 'off';
+    return caller === INTERNAL_CALLER || this.mode === 'off';
   }
 
   hasRight(caller: Caller, action: Action, type: ResourceType, name: string): boolean {
@@ -117,7 +117,7 @@ export class Access {
    * gives the true answer even with `acl.mode=learn`, which logs missing ACLs instead of denying
    * access. That way the topic or group is checked next, and its missing ACL is logged.
    */
-  holdsOnCluster(caller: Caller, operation: Operation): boolean {
+  hasClusterRight(caller: Caller, operation: Operation): boolean {
     return this.#holds(caller, actionOf(operation, 'cluster'), 'cluster', '');
   }
 
@@ -150,10 +150,10 @@ export class Access {
     if (this.isOpen(caller)) return undefined;
     const action = actionOf(operation, type);
     if (!this.#holds(caller, action, type, name)) {
-      const refusal = this.lacks(caller, operation, type, name);
+      const refusal = this.auditDenial(caller, operation, type, name);
       if (refusal !== undefined) return refusal;
     }
-    const reads = action === 'read' ? this.#watched.get(caller.principal)?.reads : undefined;
+    const reads = action === 'read' ? this.#watchedReads.get(caller.principal)?.reads : undefined;
     if (reads !== undefined && reads.size < READS_MAX)
       reads.set(type + name, [caller, operation, type, name]);
     return undefined;
@@ -163,7 +163,11 @@ export class Access {
    * Whether the ACLs allow the operation on these MQTT messages. Returns false for a missing right
    * even in the ACL mode `learn`, which otherwise only records denials.
    */
-  holdsMqtt(caller: Caller, operation: 'publish' | 'subscribe', messages: MqttMessages): boolean {
+  hasMqttRight(
+    caller: Caller,
+    operation: 'publish' | 'subscribe',
+    messages: MqttAclResource,
+  ): boolean {
     if (this.isOpen(caller)) return true;
     const action = actionOf(operation, 'mqttTopic');
     return (
@@ -176,7 +180,7 @@ export class Access {
    * Records in the audit log that the caller lacks a right. Returns the authorization error, or
    * undefined in the ACL mode `learn`, which records but does not deny.
    */
-  lacks(
+  auditDenial(
     caller: Caller,
     operation: Operation,
     type: ResourceType,
@@ -188,7 +192,7 @@ export class Access {
     this.#deps?.audit.record(isDenied ? 'denied' : 'wouldDeny', caller, { operation, right });
     if (!isDenied) return undefined;
     this.#deps?.denials.add(1);
-    return refusalOf(operation, type, name);
+    return authorizationError(operation, type, name);
   }
 
   /** Throws an authorization error unless the caller may do the operation on the resource. */
@@ -226,8 +230,8 @@ export class Access {
    * watching.
    */
   watch(principal: Principal, onLost: Watched['onLost']): () => void {
-    this.#watched.set(principal, { reads: new Map(), onLost });
-    return () => this.#watched.delete(principal);
+    this.#watchedReads.set(principal, { reads: new Map(), onLost });
+    return () => this.#watchedReads.delete(principal);
   }
 
   /**
@@ -235,7 +239,7 @@ export class Access {
    * calls the `onLost` callback that was registered for the session with `watch`.
    */
   review(principal: Principal): void {
-    const watched = this.#watched.get(principal);
+    const watched = this.#watchedReads.get(principal);
     const lost = [...(watched?.reads.values() ?? [])].find((demand) => !this.allows(...demand));
     const refusal = lost && this.refusal(...lost);
     if (refusal !== undefined) watched?.onLost(refusal);
@@ -250,7 +254,7 @@ export class Access {
    * Must be called whenever an authorization decision may have changed, as after an ACL change.
    */
   rulesChanged(): void {
-    for (const principal of this.#watched.keys()) this.review(principal);
+    for (const principal of this.#watchedReads.keys()) this.review(principal);
     for (const listener of this.#listeners) listener();
   }
 
@@ -259,7 +263,11 @@ export class Access {
   }
 }
 
-export function refusalOf(operation: Operation, type: ResourceType, name: string): ApiError {
+export function authorizationError(
+  operation: Operation,
+  type: ResourceType,
+  name: string,
+): ApiError {
   const resource = type === 'cluster' ? 'the cluster' : `${type} ${JSON.stringify(name)}`;
   // InitProducerId needs IdempotentWrite on the cluster, or Write on any topic. Tell the user to
   // get Write, because a producer needs that anyway.
@@ -271,13 +279,20 @@ export function refusalOf(operation: Operation, type: ResourceType, name: string
   return new ApiError(REFUSALS[type] ?? 'CLUSTER_AUTHORIZATION_FAILED', message);
 }
 
-export type Known = { readonly access: Access; readonly image: () => ClusterImage };
+export type TopicLookupDeps = {
+  readonly access: AccessControl;
+  readonly image: () => ClusterImage;
+};
 
 /**
  * Returns the topic with this name, or throws if there is none. The error suggests similar topic
  * names only if ACLs hide nothing from the caller.
  */
-export const existingTopic = ({ access, image }: Known, caller: Caller, name: string): LiveTopic =>
+export const existingTopic = (
+  { access, image }: TopicLookupDeps,
+  caller: Caller,
+  name: string,
+): LiveTopic =>
   image().topicsByName.get(name) ?? topicNamed(access.isOpen(caller) ? image() : EMPTY_IMAGE, name);
 
 const REFUSALS: Partial<Record<ResourceType, ErrorCode>> = {
@@ -289,7 +304,7 @@ const REFUSALS: Partial<Record<ResourceType, ErrorCode>> = {
 };
 
 function actionOf(operation: Operation, type: ResourceType): Action {
-  const row: Row = OPERATIONS[operation];
+  const row: RequiredAclActions = ACL_ACTIONS_BY_OPERATION[operation];
   const action = row[type];
   assert(action !== undefined, 'the row of an operation names each of its resources');
   return action;

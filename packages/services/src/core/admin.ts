@@ -28,7 +28,7 @@ import {
   REPLICATION_FACTOR_MAX,
   decideAlterTopicConfig,
   decideCreatePartitions,
-  factorOfTopic,
+  replicationFactorOfTopic,
 } from '@relevo/controller/topics/topic-commands';
 import { describeTopicSettings } from '@relevo/controller/settings/topic-config';
 import type { DescribedSetting } from '@relevo/controller/settings/topic-config';
@@ -37,21 +37,21 @@ import { checkDeletionEnabled } from '@relevo/node/config/deletion-switch';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { checkAddsVoters, hasObservers } from '@relevo/node/controller/voter-changes';
 import type { ControllerAdminClient, TopicToCreate } from '@relevo/node/lifecycle/admin-client';
-import { addressOn } from '@relevo/node/metadata/broker-address';
+import { addressOnListener } from '@relevo/node/metadata/broker-address';
 import {
   describeCluster,
   type ClusterDescription,
 } from '@relevo/node/metadata/cluster-description';
 import type { KnownVoters } from '@relevo/node/metadata/known-voters';
-import { existingTopic, refusalOf } from './access.ts';
-import type { Access } from './access.ts';
-import { checkContextChoice } from './schema-rights.ts';
+import { existingTopic, authorizationError } from './access.ts';
+import type { AccessControl } from './access.ts';
+import { authorizeSchemaContext } from './schema-rights.ts';
 import type { Caller } from './caller.ts';
 import { describeNode } from './node-description.ts';
 import type { NodeDescription, NodeState } from './node-description.ts';
 import type { Operation } from './operations.ts';
-import { SETTINGS_MAX, checkCount, distinct } from './request-limits.ts';
-import type { PresentSettings, WholeValues } from './setting-changes.ts';
+import { REQUEST_SETTINGS_MAX, checkCount, distinct } from './request-limits.ts';
+import type { CurrentSettings, ResolvedSettingChange } from './setting-changes.ts';
 
 export type { ElectionOutcome } from '@relevo/controller/commands';
 export type { ClusterDescription };
@@ -76,7 +76,7 @@ export interface NamedVoter {
   readonly clusterId?: string | undefined;
 }
 
-export interface AdminDeps {
+export interface ClusterAdminServiceDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
@@ -88,7 +88,7 @@ export interface AdminDeps {
    * `MetadataFreshness.untilCurrent`.
    */
   readonly untilCurrent: () => Promise<void>;
-  readonly access: Access;
+  readonly access: AccessControl;
   readonly config: NodeConfig;
   readonly known: Pick<KnownVoters, 'voters'>;
   readonly nodeState: () => NodeState;
@@ -132,14 +132,14 @@ interface ImageWaiter {
 }
 
 /** The error for a replication factor that cannot be met only because some registered brokers are down. */
-export class BrokersDown extends ApiError {}
+export class BrokersDownError extends ApiError {}
 
-export class Admin {
-  readonly #deps: AdminDeps;
+export class ClusterAdminService {
+  readonly #deps: ClusterAdminServiceDeps;
   readonly #waiters = new Set<ImageWaiter>();
   readonly #startedMs: number;
 
-  constructor(deps: AdminDeps) {
+  constructor(deps: ClusterAdminServiceDeps) {
     this.#deps = deps;
     this.#startedMs = deps.clock.monotonicMs();
   }
@@ -158,7 +158,7 @@ export class Admin {
   checkCreates(caller: Caller, name: string): void {
     const { access } = this.#deps;
     checkNameLength(name);
-    if (access.holdsOnCluster(caller, 'createTopic')) return;
+    if (access.hasClusterRight(caller, 'createTopic')) return;
     access.check(caller, 'createTopic', 'topic', name);
   }
 
@@ -166,15 +166,15 @@ export class Admin {
   checkDeletes(caller: Caller, name: string): void {
     const { access } = this.#deps;
     checkNameLength(name);
-    if (access.holdsOnCluster(caller, 'deleteTopic')) return;
+    if (access.hasClusterRight(caller, 'deleteTopic')) return;
     access.check(caller, 'deleteTopic', 'topic', name);
   }
 
   async createTopic(caller: Caller, topic: NewTopic): Promise<CreatedTopic> {
     const { access, controller, random, defaults } = this.#deps;
     this.checkCreates(caller, topic.name);
-    checkCount('settings', topic.config.size, SETTINGS_MAX);
-    checkContextChoice(this.#deps, caller, topic.name, topic.config);
+    checkCount('settings', topic.config.size, REQUEST_SETTINGS_MAX);
+    authorizeSchemaContext(this.#deps, caller, topic.name, topic.config);
     const assignment = checkedAssignment(topic.assignment);
     const count = access.beginMutation(caller);
     // Generate the topic id here, so that a retry after a controller failover uses the same id.
@@ -203,7 +203,7 @@ export class Admin {
   async deleteTopic(caller: Caller, name: string, id?: Uuid, purge = false): Promise<Uuid> {
     const { access } = this.#deps;
     checkNameLength(name);
-    if (!access.holdsOnCluster(caller, 'deleteTopic')) {
+    if (!access.hasClusterRight(caller, 'deleteTopic')) {
       // As in Kafka, if the topic does not exist, a caller who may describe it gets the
       // unknown-topic error, even without the right to delete it.
       if (access.allows(caller, 'describeTopic', 'topic', name))
@@ -240,11 +240,11 @@ export class Admin {
       throw new ApiError('UNKNOWN_TOPIC_ID', `no topic has the id ${id}: ${hint}`);
     }
     if (
-      !access.holdsOnCluster(caller, 'deleteTopic') &&
+      !access.hasClusterRight(caller, 'deleteTopic') &&
       access.refusal(caller, 'deleteTopic', 'topic', name)
     ) {
       const maySee = access.allows(caller, 'describeTopic', 'topic', name);
-      throw refusalOf('deleteTopic', 'topic', maySee ? name : id);
+      throw authorizationError('deleteTopic', 'topic', maySee ? name : id);
     }
     await this.#delete(caller, name, id);
     return name;
@@ -268,8 +268,9 @@ export class Admin {
     }
     const known = image.topicsByName.get(name);
     const count = this.#deps.access.beginMutation(caller);
-    const creation = this.#whenRegistered(known === undefined ? 0 : factorOfTopic(known), () =>
-      this.#deps.controller.for(caller).createPartitions(what),
+    const creation = this.#whenRegistered(
+      known === undefined ? 0 : replicationFactorOfTopic(known),
+      () => this.#deps.controller.for(caller).createPartitions(what),
     );
     const answer = await this.#deps.access.audited(caller, 'createPartitions', what, creation);
     count(answer.partitions - (known?.partitions.length ?? 0));
@@ -287,14 +288,14 @@ export class Admin {
   async alterTopicConfig(
     caller: Caller,
     topic: string,
-    wanted: WholeValues | ((present: PresentSettings) => WholeValues),
+    wanted: ResolvedSettingChange | ((present: CurrentSettings) => ResolvedSettingChange),
     validateOnly = false,
   ): Promise<readonly string[]> {
     await this.#check(caller, 'alterSettings', topic);
     const values = typeof wanted === 'function' ? wanted(await this.#settingsOf(topic)) : wanted;
     const change = { topic, ...values };
-    checkCount('settings', change.set.size + change.unset.length, SETTINGS_MAX);
-    checkContextChoice(this.#deps, caller, topic, change.set);
+    checkCount('settings', change.set.size + change.unset.length, REQUEST_SETTINGS_MAX);
+    authorizeSchemaContext(this.#deps, caller, topic, change.set);
     if (!validateOnly) {
       await this.#deps.access.audited(
         caller,
@@ -314,7 +315,7 @@ export class Admin {
     return this.#deps.image().archive !== undefined;
   }
 
-  async #warningsAfter(topic: string, change: WholeValues): Promise<string[]> {
+  async #warningsAfter(topic: string, change: ResolvedSettingChange): Promise<string[]> {
     const { image, defaults } = this.#deps;
     const config = (): LiveTopic['config'] => image().topicsByName.get(topic)?.config ?? new Map();
     const warnings = (): string[] =>
@@ -378,7 +379,9 @@ export class Admin {
     // Give each broker's address for the client's listener, which the controller does not know.
     const brokers = cluster.brokers.map((described) => {
       const broker = image().brokers.get(brokerId(described.id));
-      return broker ? { ...described, address: addressOn(broker, caller.listener) } : described;
+      return broker
+        ? { ...described, address: addressOnListener(broker, caller.listener) }
+        : described;
     });
     return { ...cluster, brokers };
   }
@@ -570,7 +573,7 @@ function lackOfBrokers(image: ClusterImage, wanted: number, refusal: ApiError): 
   const registered = [...image.brokers.keys()].filter((id) => !image.decommissioning.has(id));
   if (wanted < 1 || wanted > Math.min(registered.length, REPLICATION_FACTOR_MAX)) return refusal;
   const advice = `${registered.length} are registered, so if one is restarting, try again when it is back`;
-  return new BrokersDown(refusal.code, `${refusal.message}; ${advice}`);
+  return new BrokersDownError(refusal.code, `${refusal.message}; ${advice}`);
 }
 
 /**

@@ -5,7 +5,7 @@
 import { ApiError, ERRORS } from '@relevo/base/errors';
 import { isTopicName } from '@relevo/base/topic-name';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { Admin } from './admin.ts';
+import type { ClusterAdminService } from './admin.ts';
 import type { Caller } from './caller.ts';
 
 /**
@@ -14,19 +14,22 @@ import type { Caller } from './caller.ts';
  */
 const CREATING_MAX = 200;
 
-export interface AutoTopicsDeps {
+export interface TopicAutoCreatorDeps {
   readonly image: () => ClusterImage;
-  readonly admin: Pick<Admin, 'checkCreates' | 'createTopic' | 'mayYetRegister' | 'untilImage'>;
+  readonly admin: Pick<
+    ClusterAdminService,
+    'checkCreates' | 'createTopic' | 'mayYetRegister' | 'untilImage'
+  >;
 }
 
 /** Starts to create an internal topic with its own settings. Returns undefined for any other name. */
-export type CreateInternal = (name: string) => Promise<unknown> | undefined;
+export type CreateInternalTopic = (name: string) => Promise<unknown> | undefined;
 
-export class AutoTopics {
-  readonly #deps: AutoTopicsDeps;
+export class TopicAutoCreator {
+  readonly #deps: TopicAutoCreatorDeps;
   readonly #creating = new Map<string, Promise<void>>();
 
-  constructor(deps: AutoTopicsDeps) {
+  constructor(deps: TopicAutoCreatorDeps) {
     this.#deps = deps;
   }
 
@@ -34,7 +37,7 @@ export class AutoTopics {
    * Creates the topic if it is missing. Resolves when this broker knows the topic. Rejects with an
    * ApiError: LEADER_NOT_AVAILABLE if a retry may help.
    */
-  async ensure(caller: Caller, name: string, createInternal?: CreateInternal): Promise<void> {
+  async ensure(caller: Caller, name: string, createInternal?: CreateInternalTopic): Promise<void> {
     if (this.#deps.image().topicsByName.has(name)) return;
     this.#deps.admin.checkCreates(caller, name);
     // If too few brokers are up for the replication factor, fail with a retriable error. Creating
@@ -56,7 +59,7 @@ export class AutoTopics {
     return creating;
   }
 
-  async #create(caller: Caller, name: string, createInternal?: CreateInternal): Promise<void> {
+  async #create(caller: Caller, name: string, createInternal?: CreateInternalTopic): Promise<void> {
     const { admin } = this.#deps;
     const defaults = { partitions: -1, replicationFactor: -1, assignment: [], config: new Map() };
     try {

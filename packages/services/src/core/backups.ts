@@ -5,27 +5,27 @@
 import { checkedUuid } from '@relevo/base/checked-ids';
 import { uuidFromBytes } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
-import { closedContexts } from '@relevo/controller/schemas/contexts';
+import { forbiddenContexts } from '@relevo/controller/schemas/contexts';
 import { checkNameLength } from '@relevo/controller/topics/topic-names';
 import { checkDeletionEnabled } from '@relevo/node/config/deletion-switch';
-import { ArchiveAdminClient, NO_STORE } from '@relevo/node/lifecycle/admin-archive';
+import { ArchiveAdminClient, NO_OBJECT_STORE_RESPONSE } from '@relevo/node/lifecycle/admin-archive';
 import type { ArchiveAdminDeps } from '@relevo/node/lifecycle/admin-archive';
 import type { Caller } from './caller.ts';
-import { subjectsOpenTo } from './schema-rights.ts';
-import type { TopicUndoDeps } from './topic-undo.ts';
+import { subjectReadCheckFor } from './schema-rights.ts';
+import type { DeletedTopicServiceDeps } from './topic-undo.ts';
 
-export type BackupsDeps = Pick<TopicUndoDeps, 'access' | 'admin'> &
+export type BackupServiceDeps = Pick<DeletedTopicServiceDeps, 'access' | 'admin'> &
   Pick<Ports, 'random'> &
   ArchiveAdminDeps;
 
 type RequestOf<Call extends keyof ArchiveAdminClient> = Parameters<ArchiveAdminClient[Call]>[0];
 type AnswerOf<Call extends keyof ArchiveAdminClient> = ReturnType<ArchiveAdminClient[Call]>;
 
-export class Backups {
-  readonly #deps: BackupsDeps;
+export class BackupService {
+  readonly #deps: BackupServiceDeps;
   readonly #controller: ArchiveAdminClient;
 
-  constructor(deps: BackupsDeps) {
+  constructor(deps: BackupServiceDeps) {
     this.#deps = deps;
     this.#controller = new ArchiveAdminClient(deps);
   }
@@ -41,7 +41,7 @@ export class Backups {
       access.allows(caller, 'describeTopic', 'topic', topic),
     );
     if (access.allows(caller, 'describeBackups', 'cluster')) return { ...state, topics };
-    return { ...NO_STORE, store: state.store && '(hidden)', topics };
+    return { ...NO_OBJECT_STORE_RESPONSE, store: state.store && '(hidden)', topics };
   }
 
   async list(caller: Caller): AnswerOf<'listPoints'> {
@@ -107,7 +107,9 @@ export class Backups {
       request.topicId === '' ? uuidFromBytes(random.bytes(16)) : checkedUuid(request.topicId);
     // Only the controller reads the topic's settings in the backup, so it compares the context.
     const closed =
-      newName === topic ? [] : closedContexts(image(), newName, subjectsOpenTo(access, caller));
+      newName === topic
+        ? []
+        : forbiddenContexts(image(), newName, subjectReadCheckFor(access, caller));
     const count = access.beginMutation(caller);
     const details = { point, name: topic, newName, topicId };
     const restoring = this.#controller

@@ -7,24 +7,24 @@ import { checkDegradationLevel } from '@relevo/controller/brokers/degradation';
 import { METADATA_VERSION, VACANT_VOTES_LEVEL, levelOf } from '@relevo/controller/cluster/features';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { Caller } from './caller.ts';
-import { untilMovesLevel } from './moves.ts';
-import type { MovesDeps } from './moves.ts';
+import { requireReassignmentSupport } from './moves.ts';
+import type { ReassignmentServiceDeps } from './moves.ts';
 
 type Call = 'rebalance' | 'decommissionBroker' | 'planDecommission' | 'degradeBroker' | 'canStop';
 type RequestOf<One extends Call> = Parameters<ControllerAdminClient[One]>[0];
 type AnswerOf<One extends Call> = ReturnType<ControllerAdminClient[One]>;
 
-export class Balancing {
-  readonly #deps: MovesDeps;
+export class BalancingService {
+  readonly #deps: ReassignmentServiceDeps;
 
-  constructor(deps: MovesDeps) {
+  constructor(deps: ReassignmentServiceDeps) {
     this.#deps = deps;
   }
 
   async rebalance(caller: Caller, request: RequestOf<'rebalance'>): AnswerOf<'rebalance'> {
     const changes = request.execute || request.cancel;
     this.#deps.access.check(caller, changes ? 'alterCluster' : 'describeCluster', 'cluster');
-    await untilMovesLevel(this.#deps);
+    await requireReassignmentSupport(this.#deps);
     const plan = this.#deps.controller.for(caller).rebalance(request);
     return changes ? this.#deps.access.audited(caller, 'rebalance', request, plan) : plan;
   }
@@ -35,7 +35,7 @@ export class Balancing {
   ): AnswerOf<'decommissionBroker'> {
     this.#deps.access.check(caller, 'alterCluster', 'cluster');
     checkId(request.brokerId);
-    await untilMovesLevel(this.#deps);
+    await requireReassignmentSupport(this.#deps);
     return this.#deps.access.audited(
       caller,
       'decommissionBroker',
@@ -74,7 +74,7 @@ export class Balancing {
   async canStop(caller: Caller, request: RequestOf<'canStop'>): AnswerOf<'canStop'> {
     this.#deps.access.check(caller, 'describeCluster', 'cluster');
     checkId(request.brokerId);
-    await untilMovesLevel(this.#deps);
+    await requireReassignmentSupport(this.#deps);
     return this.#deps.controller.canStop(request);
   }
 }

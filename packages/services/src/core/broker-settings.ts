@@ -7,30 +7,30 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import { checkSecurityLevel } from '@relevo/controller/cluster/security-commands';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
-import { checkOwnRules, checkSettingName } from '@relevo/node/config/setting-checks';
+import { checkRelevoSettingRules, checkSettingName } from '@relevo/node/config/setting-checks';
 import { describeSettings } from '@relevo/node/config/setting-descriptions';
 import type { DescribedBrokerSetting } from '@relevo/node/config/setting-descriptions';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import type { Access } from './access.ts';
-import type { Admin } from './admin.ts';
+import type { AccessControl } from './access.ts';
+import type { ClusterAdminService } from './admin.ts';
 import type { Caller } from './caller.ts';
-import { SETTINGS_MAX, checkCount, distinct } from './request-limits.ts';
-import type { PresentSettings, WholeValues } from './setting-changes.ts';
+import { REQUEST_SETTINGS_MAX, checkCount, distinct } from './request-limits.ts';
+import type { CurrentSettings, ResolvedSettingChange } from './setting-changes.ts';
 
-export interface BrokerSettingsDeps {
-  readonly access: Access;
+export interface BrokerSettingsServiceDeps {
+  readonly access: AccessControl;
   readonly settings: NodeSettings;
   readonly image: () => ClusterImage;
   readonly controller: Pick<ControllerAdminClient, 'for'>;
-  readonly admin: Pick<Admin, 'untilImage'>;
+  readonly admin: Pick<ClusterAdminService, 'untilImage'>;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
 }
 
-export class BrokerSettings {
-  readonly #deps: BrokerSettingsDeps;
+export class BrokerSettingsService {
+  readonly #deps: BrokerSettingsServiceDeps;
 
-  constructor(deps: BrokerSettingsDeps) {
+  constructor(deps: BrokerSettingsServiceDeps) {
     this.#deps = deps;
   }
 
@@ -70,7 +70,7 @@ export class BrokerSettings {
   async alter(
     caller: Caller,
     broker: number | undefined,
-    wanted: WholeValues | ((present: PresentSettings) => WholeValues),
+    wanted: ResolvedSettingChange | ((present: CurrentSettings) => ResolvedSettingChange),
     validateOnly: boolean,
   ): Promise<void> {
     const { access, image, controller, admin, freshness } = this.#deps;
@@ -81,8 +81,8 @@ export class BrokerSettings {
     const stored = [...(image().brokerSettings.get(owner) ?? [])];
     const present = stored.map(([name, value]) => ({ name, value, isDefault: false }));
     const { set, unset } = typeof wanted === 'function' ? wanted(present) : wanted;
-    checkCount('settings', set.size + unset.length, SETTINGS_MAX);
-    if (caller.protocol !== 'kafka') checkOwnRules(set, image());
+    checkCount('settings', set.size + unset.length, REQUEST_SETTINGS_MAX);
+    if (caller.protocol !== 'kafka') checkRelevoSettingRules(set, image());
     if (set.has('acl.mode') || unset.includes('acl.mode')) {
       access.check(caller, 'alterRights', 'cluster');
       checkSecurityLevel(image());

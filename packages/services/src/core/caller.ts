@@ -11,7 +11,7 @@ export type { Caller };
 export const userOf = (principal: Principal): string =>
   principal.kind === 'user' ? principal.name : ANONYMOUS_NAME;
 
-export function actorOf({ principal, host = '' }: Caller): Actor {
+export function auditActorOf({ principal, host = '' }: Caller): Actor {
   const { roles = [], isAdmin = false } = principal.kind === 'user' ? principal : {};
   return { user: userOf(principal), roles, isAdmin, host };
 }
@@ -20,7 +20,7 @@ export function actorOf({ principal, host = '' }: Caller): Actor {
  * Makes a caller from a stored identity, for work that a broker does on behalf of a client that may
  * be gone.
  */
-export const callerFor = ({ user: name, roles, isAdmin, host }: Actor): Caller => ({
+export const callerFromIdentity = ({ user: name, roles, isAdmin, host }: Actor): Caller => ({
   principal: { kind: 'user', name, roles, isAdmin },
   listener: '',
   address: host,
@@ -40,7 +40,7 @@ export const canonicalHost = (host: string): string =>
  * credentials, the status is UNAVAILABLE, so the client knows that its in-flight requests may have
  * taken effect. After an authentication error, it would assume that they had not.
  */
-export class Revocation extends RpcError {
+export class AccessRevokedError extends RpcError {
   constructor({ code, message }: ApiError) {
     const isRight = ERRORS[code].status === 'PERMISSION_DENIED';
     super(isRight ? 'PERMISSION_DENIED' : 'UNAVAILABLE', message, isRight ? { code } : {});

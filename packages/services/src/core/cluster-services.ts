@@ -1,7 +1,7 @@
 /** The client-facing services that run on every node, including controller-only nodes. */
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import { hostClock } from '@relevo/base/ports';
-import type { Component } from '@relevo/node/component';
+import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
 import type { BrokerLifecycle } from '@relevo/node/lifecycle/broker-lifecycle';
@@ -9,28 +9,28 @@ import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshnes
 import type { MetadataPublisher } from '@relevo/node/metadata/metadata-publisher';
 import type { NodeDeps } from '@relevo/node/node-deps';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
-import { Admin } from './admin.ts';
-import type { AdminDeps } from './admin.ts';
-import { AutoTopics } from './auto-topics.ts';
-import { Backups } from './backups.ts';
-import type { BackupsDeps } from './backups.ts';
-import { Balancing } from './balancing.ts';
-import { BrokerSettings } from './broker-settings.ts';
+import { ClusterAdminService } from './admin.ts';
+import type { ClusterAdminServiceDeps } from './admin.ts';
+import { TopicAutoCreator } from './auto-topics.ts';
+import { BackupService } from './backups.ts';
+import type { BackupServiceDeps } from './backups.ts';
+import { BalancingService } from './balancing.ts';
+import { BrokerSettingsService } from './broker-settings.ts';
 import { LogDirs } from './log-dirs.ts';
 import type { LogDirsDeps } from './log-dirs.ts';
 import { MetadataWatches } from './metadata-watches.ts';
-import { Moves } from './moves.ts';
+import { ReassignmentService } from './moves.ts';
 import type { NodeState } from './node-description.ts';
-import { measureOverloads, overloadsOf, type OverloadDeps } from './overloads.ts';
-import { Topics } from './topics.ts';
-import { TopicUndo } from './topic-undo.ts';
+import { registerOverloadMetrics, currentOverloads, type OverloadDeps } from './overloads.ts';
+import { TopicMetadataService } from './topics.ts';
+import { DeletedTopicService } from './topic-undo.ts';
 
 export interface ClusterServicesDeps
   extends
-    Omit<AdminDeps, 'config' | 'nodeState' | 'untilCurrent'>,
+    Omit<ClusterAdminServiceDeps, 'config' | 'nodeState' | 'untilCurrent'>,
     LogDirsDeps,
     OverloadDeps,
-    Pick<BackupsDeps, 'client'>,
+    Pick<BackupServiceDeps, 'client'>,
     Pick<NodeDeps, 'certificates' | 'tlsRefusal' | 'metrics'> {
   readonly publisher: MetadataPublisher;
   readonly partitions: (LogDirsDeps['partitions'] & Pick<PartitionIo, 'isConfirmed'>) | undefined;
@@ -48,16 +48,16 @@ export interface ClusterServicesDeps
 }
 
 export interface ClusterServices {
-  readonly admin: Admin;
-  readonly undo: TopicUndo;
-  readonly backups: Backups;
-  readonly moves: Moves;
-  readonly brokerSettings: BrokerSettings;
-  readonly balancing: Balancing;
-  readonly topics: Topics;
+  readonly admin: ClusterAdminService;
+  readonly undo: DeletedTopicService;
+  readonly backups: BackupService;
+  readonly moves: ReassignmentService;
+  readonly brokerSettings: BrokerSettingsService;
+  readonly balancing: BalancingService;
+  readonly topics: TopicMetadataService;
   readonly watches: MetadataWatches;
   readonly logs: LogDirs;
-  readonly component: Component;
+  readonly component: NodeComponent;
 }
 
 export function createClusterServices(
@@ -66,7 +66,7 @@ export function createClusterServices(
 ): ClusterServices {
   const { publisher, freshness, health, image } = deps;
   const controllerId = (): number | undefined => publisher.controller()?.id;
-  const admin = new Admin({
+  const admin = new ClusterAdminService({
     ...deps,
     config,
     untilCurrent: () => freshness.untilCurrent(),
@@ -83,17 +83,22 @@ export function createClusterServices(
       aclMode: deps.access.mode,
       offline: health.offline,
       disk: health.disk,
-      overloads: overloadsOf(deps),
+      overloads: currentOverloads(deps),
       wrongClocks: deps.wrongClocks(),
       ...health.repairs,
     }),
   });
-  measureOverloads(deps);
-  const brokerSettings = new BrokerSettings({ ...deps, admin });
-  const creator = new AutoTopics({ image, admin });
-  const autoTopics = (): AutoTopics | undefined =>
+  registerOverloadMetrics(deps);
+  const brokerSettings = new BrokerSettingsService({ ...deps, admin });
+  const creator = new TopicAutoCreator({ image, admin });
+  const autoTopics = (): TopicAutoCreator | undefined =>
     deps.settings.current['auto.create.topics.enable'] ? creator : undefined;
-  const topics = new Topics({ ...deps, clusterId: config['cluster.id'], controllerId, autoTopics });
+  const topics = new TopicMetadataService({
+    ...deps,
+    clusterId: config['cluster.id'],
+    controllerId,
+    autoTopics,
+  });
   const isConfirmed = (): boolean => deps.partitions?.isConfirmed() === true;
   const watches = new MetadataWatches({ ...deps, topics, isConfirmed });
   deps.access.onChange(() => watches.rightsChanged());
@@ -101,7 +106,7 @@ export function createClusterServices(
   deps.lifecycle?.onFenced((fenced) => {
     if (fenced) watches.redirect();
   });
-  const component: Component = {
+  const component: NodeComponent = {
     name: 'cluster services',
     imageChanged: (delta, changed) => {
       watches.imageChanged(delta);
@@ -109,12 +114,12 @@ export function createClusterServices(
     },
     stop: () => watches.close(),
   };
-  const moves = new Moves(deps);
-  const balancing = new Balancing(deps);
+  const moves = new ReassignmentService(deps);
+  const balancing = new BalancingService(deps);
   return {
     admin,
-    undo: new TopicUndo({ ...deps, admin }),
-    backups: new Backups({ ...deps, admin }),
+    undo: new DeletedTopicService({ ...deps, admin }),
+    backups: new BackupService({ ...deps, admin }),
     moves,
     balancing,
     brokerSettings,

@@ -2,7 +2,7 @@
 import { ERRORS } from '@relevo/base/errors';
 import type { ApiError } from '@relevo/base/errors';
 import type { Ports } from '@relevo/base/ports';
-import { retrying } from '@relevo/node/coordinators/retries';
+import { retryWhile } from '@relevo/node/coordinators/retries';
 
 /** How long a call is retried. This is longer than any failover takes. */
 const RETRY_TIMEOUT_MS = 10_000;
@@ -20,5 +20,5 @@ export function withRetries<Result>(
     !['NOT_FOUND', 'RESOURCE_EXHAUSTED'].includes(ERRORS[code].status) &&
     signal?.aborted !== true &&
     deps.clock.monotonicMs() < endMs;
-  return retrying(deps, shouldContinue, call);
+  return retryWhile(deps, shouldContinue, call);
 }

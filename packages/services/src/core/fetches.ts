@@ -8,7 +8,7 @@
  * Each read attempt is authorized anew, so a client that loses read access while it waits gets no
  * records.
  *
- * `StoreWaits` changes the deadline of a request whose records are in the object store.
+ * `RemoteFetchWaits` changes the deadline of a request whose records are in the object store.
  *
  * With read_committed, records only wake a request when the last stable offset passes them.
  *
@@ -23,28 +23,28 @@ import type { ThreadBudget } from '@relevo/base/thread-budget';
 import type { ClientPartition } from '@relevo/node/peers/calls/records';
 import { endOffsetOf } from '@relevo/record/validate';
 import type {
-  Diverging,
-  HeldPartition,
-  LedPartition,
+  DivergingRead,
+  HostedPartition,
+  LeaderPartitionState,
   PartitionIo,
   PartitionWatcher,
-  ReadEnd,
+  ReadIsolation,
   ReadOptions,
   ReadOutcome,
-  ReadRecords,
+  ReadSuccess,
   ReadRefusal,
 } from '@relevo/replicas/partition-io';
 import { FetchPurgatory } from '@relevo/replication/purgatory';
 import type { WaitingFetch } from '@relevo/replication/purgatory';
 import type { Caller } from './caller.ts';
 import type { FetchBudget } from './fetch-budget.ts';
-import type { Reservation } from './memory-pool.ts';
+import type { MemoryReservation } from './memory-pool.ts';
 import { ENTRIES_PER_TURN, checkCount } from './request-limits.ts';
-import { StoreWaits } from './store-waits.ts';
-import type { Topics } from './topics.ts';
+import { RemoteFetchWaits } from './store-waits.ts';
+import type { TopicMetadataService } from './topics.ts';
 
-export type { ReadEnd };
-export type SkippedEmpty = NonNullable<ReadOptions['skipsEmpty']>;
+export type { ReadIsolation };
+export type EmptyBatchPolicy = NonNullable<ReadOptions['skipsEmpty']>;
 
 /**
  * Upper limit of a response, whatever the request says. A single larger batch is still returned.
@@ -103,7 +103,7 @@ export interface FetchRequest {
    * How far to read: `committed` (the default) ends at the high watermark, and `stable` at the last
    * stable offset.
    */
-  readonly upTo?: ReadEnd;
+  readonly upTo?: ReadIsolation;
   readonly skipsEmpty?: ReadOptions['skipsEmpty'];
   /**
    * Set this if the caller will fetch again after an empty response. The fetch then returns on time
@@ -127,9 +127,9 @@ export interface FetchRefusal extends ReadRefusal {
   readonly logStartOffset: number;
 }
 
-export type FetchOutcome = ReadRecords | Diverging | FetchRefusal;
+export type FetchOutcome = ReadSuccess | DivergingRead | FetchRefusal;
 
-export interface FetchedPart {
+export interface PartitionFetchOutcome {
   readonly target: FetchTarget;
   readonly outcome: FetchOutcome;
 }
@@ -138,10 +138,10 @@ export interface FetchedPart {
  * Receives the result of a fetch. The batches are valid until `release` is called, after which
  * their memory is reused. Other fetches may share them, so they must not be modified.
  */
-export type FetchReply = (parts: readonly FetchedPart[], release: () => void) => void;
+export type FetchReply = (parts: readonly PartitionFetchOutcome[], release: () => void) => void;
 
 /** Back-pressure for one client's connection: its fetches are held back while its send buffer is full. */
-export class FetchOutlet {
+export class FetchBackpressure {
   #isBlocked = false;
   #held: (() => void)[] = [];
 
@@ -167,7 +167,7 @@ export class FetchOutlet {
   }
 }
 
-interface Fetch extends WaitingFetch<HeldPartition> {
+interface Fetch extends WaitingFetch<HostedPartition> {
   readonly caller: Caller;
   readonly request: FetchRequest;
   /**
@@ -179,18 +179,18 @@ interface Fetch extends WaitingFetch<HeldPartition> {
   /** When the request arrived, on the monotonic clock. */
   readonly sinceMs: number;
   readonly reply: FetchReply;
-  readonly outlet: FetchOutlet | undefined;
+  readonly outlet: FetchBackpressure | undefined;
   /** The memory reserved for this fetch's records. It is released once they are passed to `reply`. */
-  readonly reservation: Reservation;
+  readonly reservation: MemoryReservation;
   /** The wait for memory has timed out, so the request is answered without records. */
   isStarved: boolean;
-  keys: readonly HeldPartition[];
+  keys: readonly HostedPartition[];
   cancelled: boolean;
 }
 
 /** What one attempt to read all partitions of a fetch request has found. */
 interface Gathered {
-  readonly parts: FetchedPart[];
+  readonly parts: PartitionFetchOutcome[];
   bytes: number;
   /** The bytes that the partitions' lists of aborted transactions will add to the fetch response. */
   abortedBytes: number;
@@ -218,28 +218,28 @@ const nothingYet = (bytesMax: number): Gathered => ({
   readAheads: [],
 });
 
-export interface FetchesDeps {
+export interface FetchRequestHandlerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly metrics: Metrics;
   readonly memory: Memory;
   readonly threadBudget: ThreadBudget;
   readonly fetchBudget: FetchBudget;
-  readonly topics: Pick<Topics, 'refusal'>;
+  readonly topics: Pick<TopicMetadataService, 'refusal'>;
   readonly partitions: PartitionIo;
 }
 
-export class Fetches {
-  readonly #deps: FetchesDeps;
+export class FetchRequestHandler {
+  readonly #deps: FetchRequestHandlerDeps;
   readonly #purgatories = {
-    committed: new FetchPurgatory<HeldPartition, Fetch>(),
-    stable: new FetchPurgatory<HeldPartition, Fetch>(),
+    committed: new FetchPurgatory<HostedPartition, Fetch>(),
+    stable: new FetchPurgatory<HostedPartition, Fetch>(),
   };
   /**
    * The last stable offset (LSO) of each partition in which an open transaction holds the LSO below
    * the high watermark. It is -1, for unknown, after a leader change.
    */
-  readonly #heldAt = new WeakMap<HeldPartition, number>();
+  readonly #blockedAtLso = new WeakMap<HostedPartition, number>();
   readonly #cache: ReturnType<PartitionIo['createReadCache']>;
   readonly #requests: Counter;
   readonly #bytes: Counter;
@@ -250,7 +250,7 @@ export class Fetches {
   #timerMs = Infinity;
   #closed = false;
 
-  constructor(deps: FetchesDeps) {
+  constructor(deps: FetchRequestHandlerDeps) {
     this.#deps = deps;
     const { metrics } = deps;
     const pool = deps.fetchBudget.responses;
@@ -269,8 +269,8 @@ export class Fetches {
       'Bytes of batches sent to consumers as a follower.',
     );
     const { committed, stable } = this.#purgatories;
-    const wake = (partition: HeldPartition): void => {
-      this.#heldAt.set(partition, -1);
+    const wake = (partition: HostedPartition): void => {
+      this.#blockedAtLso.set(partition, -1);
       committed.wake(partition, this.#serve);
       stable.wake(partition, this.#serve);
     };
@@ -280,11 +280,11 @@ export class Fetches {
       bytes,
       lastStableOffset,
     ) => {
-      const before = this.#heldAt.get(partition);
-      if (lastStableOffset < highWatermark) this.#heldAt.set(partition, lastStableOffset);
-      else if (before !== undefined) this.#heldAt.delete(partition);
-      committed.advanced(partition, bytes, this.#serve);
-      if (before === undefined) stable.advanced(partition, bytes, this.#serve);
+      const before = this.#blockedAtLso.get(partition);
+      if (lastStableOffset < highWatermark) this.#blockedAtLso.set(partition, lastStableOffset);
+      else if (before !== undefined) this.#blockedAtLso.delete(partition);
+      committed.onBytesReadable(partition, bytes, this.#serve);
+      if (before === undefined) stable.onBytesReadable(partition, bytes, this.#serve);
       // The last stable offset has advanced, but it is not known how many bytes became readable. So
       // wake all waiting read_committed fetches of the partition, whatever their `minBytes`.
       else if (before !== lastStableOffset) stable.wake(partition, this.#serve);
@@ -311,7 +311,7 @@ export class Fetches {
     caller: Caller,
     request: FetchRequest,
     reply: FetchReply,
-    outlet?: FetchOutlet,
+    outlet?: FetchBackpressure,
   ): () => void {
     checkCount('partitions', request.partitions.length);
     this.#requests.add(1);
@@ -389,8 +389,8 @@ export class Fetches {
     const { request } = fetch;
     const isEnough =
       found.bytes >= Math.max(1, request.minBytes) ||
-      (found.bytes > 0 && found.parts.some((part) => hasMore(request, part)));
-    const store = new StoreWaits(found, request.isPoll === true);
+      (found.bytes > 0 && found.parts.some((part) => hasMoreRecords(request, part)));
+    const store = new RemoteFetchWaits(found, request.isPoll === true);
     fetch.deadlineMs = store.deadlineOf(fetch);
     if (request.rack && found.parts.some(({ outcome }) => awaitsFailover(outcome)))
       fetch.deadlineMs = Math.min(fetch.deadlineMs, fetch.sinceMs + FAILOVER_POLL_MS);
@@ -443,11 +443,11 @@ export class Fetches {
     timers.soon(() => threadBudget.start(caller, 'read-ahead', start));
   }
 
-  #purgatoryOf({ upTo = 'committed' }: FetchRequest): FetchPurgatory<HeldPartition, Fetch> {
+  #purgatoryOf({ upTo = 'committed' }: FetchRequest): FetchPurgatory<HostedPartition, Fetch> {
     return this.#purgatories[upTo];
   }
 
-  #hasMoved(request: FetchRequest, { target, outcome }: FetchedPart): boolean {
+  #hasMoved(request: FetchRequest, { target, outcome }: PartitionFetchOutcome): boolean {
     if (outcome.kind !== 'records') return false;
     const { partitions } = this.#deps;
     const now = partitions.led(target) ?? (request.rack ? partitions.followed(target) : undefined);
@@ -517,7 +517,7 @@ export class Fetches {
         return undefined;
       }
       found.memoryBytes += length;
-      const taken = cached ?? this.#deps.memory.take(length);
+      const taken = cached ?? this.#deps.memory.acquire(length);
       memory.push(taken);
       return taken;
     };
@@ -577,9 +577,9 @@ const endFor = (
  * Whether the partition has more records than the response had room for. Such a response need not
  * wait for new records.
  */
-export function hasMore(
+export function hasMoreRecords(
   request: Pick<FetchRequest, 'upTo'>,
-  { target, outcome }: FetchedPart,
+  { target, outcome }: PartitionFetchOutcome,
 ): boolean {
   if (outcome.kind !== 'records') return false;
   return (endOffsetOf(outcome.batches) ?? target.offset) < endFor(request, outcome);
@@ -588,7 +588,7 @@ export function hasMore(
 const awaitsFailover = (outcome: FetchOutcome): boolean =>
   outcome.kind === 'refused' && outcome.awaitsFailover === true;
 
-const refusalWith = (refusal: ReadRefusal, led?: LedPartition): FetchRefusal => ({
+const refusalWith = (refusal: ReadRefusal, led?: LeaderPartitionState): FetchRefusal => ({
   ...refusal,
   highWatermark: led?.highWatermark ?? -1,
   lastStableOffset: led?.lastStableOffset ?? -1,

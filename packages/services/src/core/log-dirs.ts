@@ -3,12 +3,12 @@ import { ApiError } from '@relevo/base/errors';
 import { RECEIPTS_PER_REQUEST_MAX } from '@relevo/base/limits';
 import type { Disk } from '@relevo/base/ports';
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
-import { INVALID_TOKEN, parseToken } from '@relevo/record/receipt-token';
-import type { ReceiptClaim } from '@relevo/record/receipt-token';
-import type { TopicLogs } from '@relevo/replicas/log-sizes';
+import { INVALID_TOKEN, parseReceiptToken } from '@relevo/record/receipt-token';
+import type { ReceiptTokenContent } from '@relevo/record/receipt-token';
+import type { TopicLogSizes } from '@relevo/replicas/log-sizes';
 import type { PartitionManager } from '@relevo/replicas/partition-manager';
 import type { ReceiptCheck } from '@relevo/replicas/integrity/receipt-reader';
-import type { Access } from './access.ts';
+import type { AccessControl } from './access.ts';
 import type { Caller } from './caller.ts';
 import { checkCount, distinct } from './request-limits.ts';
 
@@ -18,11 +18,11 @@ export interface LogDir {
   /** The size of the disk: its used bytes and `freeBytes`. */
   readonly capacityBytes: number;
   readonly freeBytes: number;
-  readonly topics: readonly TopicLogs[];
+  readonly topics: readonly TopicLogSizes[];
 }
 
 export interface LogDirsDeps {
-  readonly access: Access;
+  readonly access: AccessControl;
   readonly disk: Disk;
   readonly directory: LogDirectory;
   /** The replicas on this node, or undefined if the node is not a broker. */
@@ -80,8 +80,8 @@ export class LogDirs {
   }
 }
 
-function claimOf(token: string, index: number): ReceiptClaim {
-  const claim = parseToken(token);
+function claimOf(token: string, index: number): ReceiptTokenContent {
+  const claim = parseReceiptToken(token);
   if (claim !== undefined) return claim;
   throw new ApiError('INVALID_REQUEST', `tokens[${index}]: ${INVALID_TOKEN}`);
 }

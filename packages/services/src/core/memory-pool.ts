@@ -39,14 +39,14 @@ const SPARED = 1 / 4;
  */
 const CEILING = 3 / 2;
 
-export interface PoolOptions {
+export interface MemoryPoolOptions {
   readonly bytesMax: number;
   /** How long a consumer may stop reading before the pool can take its memory back for other consumers. */
   readonly graceMs: number;
 }
 
 /** The memory that one reader has reserved in a pool. */
-export interface Reservation {
+export interface MemoryReservation {
   readonly bytes: number;
   /** Sets the reserved size even if the pool has no room. For memory that is in use already. */
   set(bytes: number): void;
@@ -91,14 +91,14 @@ export class MemoryPool {
     { readonly sinceMs: number; readonly reclaim: () => void }
   >();
   /** The reservations whose owners were told to free their memory, but have not released it yet. */
-  readonly #leaving = new Set<Account>();
+  readonly #beingReclaimed = new Set<Account>();
   #bytes = 0;
   #smallBytes = 0;
   #reclaims = 0;
   #grants = 0;
   #isReviewDue = false;
 
-  constructor({ bytesMax, graceMs }: PoolOptions, deps: Pick<Ports, 'clock' | 'timers'>) {
+  constructor({ bytesMax, graceMs }: MemoryPoolOptions, deps: Pick<Ports, 'clock' | 'timers'>) {
     this.bytesMax = bytesMax;
     this.#graceMs = graceMs;
     this.#deps = deps;
@@ -130,8 +130,8 @@ export class MemoryPool {
    * consumer has received. If several consumers wait for memory, those with higher counts are
    * favoured.
    */
-  reservation(rank: () => number = () => 0): Reservation {
-    const account: Account & Reservation = {
+  reservation(rank: () => number = () => 0): MemoryReservation {
+    const account: Account & MemoryReservation = {
       bytes: 0,
       waiter: undefined,
       rank,
@@ -161,7 +161,7 @@ export class MemoryPool {
    * is room. `bytes` is capped at half the pool, so that even a batch larger than the pool can be
    * read.
    */
-  #lacking(account: Account, bytes: number): number {
+  #shortfall(account: Account, bytes: number): number {
     if (this.#isSmall(bytes) && this.#smallBytes + bytes <= RESERVE * this.bytesMax) return 0;
     return this.#bytes - account.bytes + Math.min(bytes, this.bytesMax / 2) - this.bytesMax;
   }
@@ -175,8 +175,8 @@ export class MemoryPool {
   #trySet(account: Account, bytes: number): boolean {
     if (bytes > account.bytes) {
       if (this.#waiters.length > 0 && !this.#isSmall(bytes)) return false;
-      if (this.#graceMs === 0) this.#reclaim(this.#lacking(account, bytes), 0);
-      if (this.#lacking(account, bytes) > 0) return false;
+      if (this.#graceMs === 0) this.#reclaim(this.#shortfall(account, bytes), 0);
+      if (this.#shortfall(account, bytes) > 0) return false;
     }
     this.#set(account, bytes);
     return true;
@@ -194,7 +194,8 @@ export class MemoryPool {
   }
 
   #stall(account: Account, reclaim: () => void): void {
-    if (account.bytes === 0 || this.#stalled.has(account) || this.#leaving.has(account)) return;
+    if (account.bytes === 0 || this.#stalled.has(account) || this.#beingReclaimed.has(account))
+      return;
     this.#stalled.set(account, { sinceMs: this.#deps.clock.monotonicMs(), reclaim });
     if (this.#graceMs === 0 && this.#waiters.length > 0)
       this.#deps.timers.soon(() => this.#review());
@@ -203,7 +204,7 @@ export class MemoryPool {
   #release(account: Account): void {
     if (account.waiter !== undefined) this.#endWait(account.waiter, false);
     this.#stalled.delete(account);
-    this.#leaving.delete(account);
+    this.#beingReclaimed.delete(account);
     this.#count(account, 0);
     this.#grant();
   }
@@ -222,7 +223,7 @@ export class MemoryPool {
 
   #grant(): void {
     for (let next; (next = this.#nextWaiter()); this.#grants++) {
-      if (this.#lacking(next.account, next.bytes) > 0) return;
+      if (this.#shortfall(next.account, next.bytes) > 0) return;
       this.#count(next.account, next.bytes);
       this.#endWait(next, true);
     }
@@ -256,7 +257,7 @@ export class MemoryPool {
   #reclaim(bytes: number, graceMs: number): void {
     if (bytes <= 0) return;
     const nowMs = this.#deps.clock.monotonicMs();
-    let left = [...this.#leaving].reduce((rest, account) => rest - account.bytes, bytes);
+    let left = [...this.#beingReclaimed].reduce((rest, account) => rest - account.bytes, bytes);
     let spared = graceMs > 0 ? SPARED * this.bytesMax : 0;
     for (const [account, { sinceMs, reclaim }] of this.#stalled) {
       if (left <= 0 || nowMs - sinceMs < graceMs) return;
@@ -266,7 +267,7 @@ export class MemoryPool {
       }
       left -= account.bytes;
       this.#stalled.delete(account);
-      this.#leaving.add(account);
+      this.#beingReclaimed.add(account);
       this.#reclaims++;
       reclaim();
     }

@@ -13,7 +13,7 @@ import { isNeverLed } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { Caller } from './caller.ts';
 import { distinct } from './request-limits.ts';
-import type { Metadata, Topic, Topics } from './topics.ts';
+import type { DescribedMetadata, Topic, TopicMetadataService } from './topics.ts';
 
 /**
  * The interval of the empty updates that idle watchers get. A longer silence tells a client that
@@ -31,7 +31,7 @@ const REDIRECTS_PER_HEARTBEAT = 25;
  * One update for a watcher. `brokers` is empty if no broker has changed, and `topics` has the
  * topics that are new.
  */
-export interface MetadataChange extends Metadata {
+export interface MetadataChange extends DescribedMetadata {
   /** Whether this update is a snapshot, which replaces all that the watcher knows. */
   readonly full: boolean;
   /** For each topic, the indexes of its partitions whose metadata has changed. */
@@ -39,7 +39,7 @@ export interface MetadataChange extends Metadata {
   readonly deletedTopicIds: readonly string[];
 }
 
-export interface Watcher {
+export interface MetadataWatchClient {
   /** Sends an update to the client. Returns false if the send buffer is full. */
   send(change: MetadataChange): boolean;
   /** Ends the watch. No error is given if the reason is that the node stops. */
@@ -50,7 +50,7 @@ interface Watch {
   readonly caller: Caller;
   /** The names of the watched topics. An empty set means all topics. */
   readonly names: ReadonlySet<string>;
-  readonly watcher: Watcher;
+  readonly watcher: MetadataWatchClient;
   isBehind: boolean;
   sentSinceHeartbeat: boolean;
   /** For how long this watch has named no controller. */
@@ -59,7 +59,7 @@ interface Watch {
 
 export interface MetadataWatchesDeps {
   readonly timers: Timers;
-  readonly topics: Topics;
+  readonly topics: TopicMetadataService;
   /** Whether the followers of all partitions that this broker leads have recently confirmed it. */
   readonly isConfirmed?: () => boolean;
 }
@@ -75,7 +75,7 @@ const NO_CHANGE = { full: false, brokers: [], topics: [], changed: new Map(), de
  * Returns the indexes of the topic's partitions that have ever had a leader. Only these are sent to
  * clients, which infer the others from the topic's partition count.
  */
-export const everLed = (
+export const partitionsEverLed = (
   { partitions }: Topic,
   numbers: readonly number[] = [...partitions.keys()],
 ): readonly number[] =>
@@ -99,13 +99,13 @@ export class MetadataWatches {
   watch(
     caller: Caller,
     names: readonly string[],
-    watcher: Watcher,
+    watcher: MetadataWatchClient,
   ): { readonly onDrain: () => void; readonly onEnd: () => void } {
     const state = { isBehind: false, sentSinceHeartbeat: true, doubtMs: 0 };
     const watch: Watch = { caller, names: new Set(distinct('topics', names)), watcher, ...state };
     this.#sendAll(watch);
     this.#watches.add(watch);
-    if (this.#heartbeat === undefined && !this.#closed) this.#beat();
+    if (this.#heartbeat === undefined && !this.#closed) this.#sendHeartbeats();
     return {
       onDrain: () => {
         if (watch.isBehind) this.#sendAll(watch);
@@ -217,7 +217,7 @@ export class MetadataWatches {
     watch.isBehind = !watch.watcher.send({ ...NO_CHANGE, ...this.#deps.topics.stamp, ...change });
   }
 
-  #beat(): void {
+  #sendHeartbeats(): void {
     this.#heartbeat = this.#deps.timers.after(HEARTBEAT_MS, () => {
       this.#heartbeat = undefined;
       this.#redirectInDoubt();
@@ -225,7 +225,7 @@ export class MetadataWatches {
         if (!watch.sentSinceHeartbeat) this.#send(watch);
         watch.sentSinceHeartbeat = false;
       }
-      if (this.#watches.size > 0 && !this.#closed) this.#beat();
+      if (this.#watches.size > 0 && !this.#closed) this.#sendHeartbeats();
     });
   }
 }

@@ -6,11 +6,11 @@ import type { MoveOutcome } from '@relevo/controller/commands';
 import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { checkMovesLevel } from '@relevo/controller/moves/move-commands';
-import { addingOf, removingOf } from '@relevo/controller/moves/moves';
+import { addingReplicasOf, removingReplicasOf } from '@relevo/controller/moves/moves';
 import { checkNameLength } from '@relevo/controller/topics/topic-names';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import type { Access } from './access.ts';
+import type { AccessControl } from './access.ts';
 import type { Caller } from './caller.ts';
 import { checkCount, distinct } from './request-limits.ts';
 
@@ -19,11 +19,11 @@ export type { MoveOutcome };
 /** Limit for the total number of replicas in one reassignment request. */
 const REPLICAS_MAX = 200_000;
 
-export interface MovesDeps {
+export interface ReassignmentServiceDeps {
   readonly controller: ControllerAdminClient;
   readonly image: () => ClusterImage;
   readonly freshness: MetadataFreshness;
-  readonly access: Access;
+  readonly access: AccessControl;
 }
 
 /** The ongoing reassignment of one partition, in the terms of KIP-455. */
@@ -38,10 +38,10 @@ type RequestOf<Call extends keyof ControllerAdminClient> = Parameters<
   ControllerAdminClient[Call]
 >[0];
 
-export class Moves {
-  readonly #deps: MovesDeps;
+export class ReassignmentService {
+  readonly #deps: ReassignmentServiceDeps;
 
-  constructor(deps: MovesDeps) {
+  constructor(deps: ReassignmentServiceDeps) {
     this.#deps = deps;
   }
 
@@ -56,7 +56,7 @@ export class Moves {
     const count = partitions.reduce((sum, { replicas }) => sum + replicas.length, 0);
     checkCount('replicas', count, REPLICAS_MAX);
     for (const { topic } of partitions) checkNameLength(topic);
-    await untilMovesLevel(this.#deps);
+    await requireReassignmentSupport(this.#deps);
     return this.#deps.access.audited(
       caller,
       'alterMoves',
@@ -71,7 +71,7 @@ export class Moves {
   ): ReturnType<ControllerAdminClient['setReplicationFactor']> {
     this.#deps.access.check(caller, 'alterCluster', 'cluster');
     checkNameLength(wanted.topic);
-    await untilMovesLevel(this.#deps);
+    await requireReassignmentSupport(this.#deps);
     return this.#deps.access.audited(
       caller,
       'setReplicationFactor',
@@ -91,7 +91,7 @@ export class Moves {
     this.#deps.access.check(caller, 'describeCluster', 'cluster');
     const names = distinct('topics', topics);
     for (const name of names) checkNameLength(name);
-    await untilMovesLevel(this.#deps);
+    await requireReassignmentSupport(this.#deps);
     return this.#deps.controller.listMoves(names);
   }
 
@@ -105,7 +105,14 @@ export class Moves {
       const moving = partitions.flatMap((known, partition) => {
         if (known.move === undefined) return [];
         const { replicas } = known;
-        return [{ partition, replicas, adding: addingOf(known), removing: removingOf(known) }];
+        return [
+          {
+            partition,
+            replicas,
+            adding: addingReplicasOf(known),
+            removing: removingReplicasOf(known),
+          },
+        ];
       });
       if (moving.length > 0) found.set(name, moving);
     }
@@ -117,7 +124,10 @@ export class Moves {
  * Rejects unless the cluster's feature level supports partition reassignments, because an older
  * controller does not know the calls for them.
  */
-export async function untilMovesLevel({ image, freshness }: MovesDeps): Promise<void> {
+export async function requireReassignmentSupport({
+  image,
+  freshness,
+}: ReassignmentServiceDeps): Promise<void> {
   if (levelOf(image().features, METADATA_VERSION) < MOVES_LEVEL) await freshness.untilCurrent();
   checkMovesLevel(image());
 }

@@ -4,7 +4,11 @@
  * rejects with INVALID_REQUEST.
  */
 import { defined } from '@relevo/base/assert';
-import type { ClientPartition, Deletion, TopicRef } from '@relevo/node/peers/calls/records';
+import type {
+  ClientPartition,
+  DeleteRecordsTarget,
+  TopicRef,
+} from '@relevo/node/peers/calls/records';
 import type {
   DeletionOutcome,
   EpochOutcome,
@@ -17,24 +21,24 @@ import type {
   PartitionIo,
   ReadRefusal,
 } from '@relevo/replicas/partition-io';
-import type { Access } from './access.ts';
+import type { AccessControl } from './access.ts';
 import type { Caller } from './caller.ts';
 import type { Operation } from './operations.ts';
 import { checkCount } from './request-limits.ts';
-import type { Topics } from './topics.ts';
+import type { TopicMetadataService } from './topics.ts';
 
 export type { DeletionOutcome, FoundOffset, OffsetOutcome, OffsetQuery, ReadRefusal };
 
-export interface OffsetsDeps {
-  readonly topics: Pick<Topics, 'refusal' | 'nameOf'>;
-  readonly access: Access;
+export interface OffsetServiceDeps {
+  readonly topics: Pick<TopicMetadataService, 'refusal' | 'nameOf'>;
+  readonly access: AccessControl;
   readonly partitions: PartitionIo;
 }
 
-export class Offsets {
-  readonly #deps: OffsetsDeps;
+export class OffsetService {
+  readonly #deps: OffsetServiceDeps;
 
-  constructor(deps: OffsetsDeps) {
+  constructor(deps: OffsetServiceDeps) {
     this.#deps = deps;
   }
 
@@ -82,10 +86,10 @@ export class Offsets {
    */
   deleteRecords(
     caller: Caller,
-    deletions: readonly Deletion[],
+    deletions: readonly DeleteRecordsTarget[],
     timeoutMs: number,
   ): Promise<readonly DeletionOutcome[]> {
-    const deleteIn = (at: Deletion): Promise<DeletionOutcome> =>
+    const deleteIn = (at: DeleteRecordsTarget): Promise<DeletionOutcome> =>
       new Promise((done) => this.#deps.partitions.deleteBefore(at, at.before, timeoutMs, done));
     return this.#each(caller, 'deleteRecords', deletions, (all) => {
       const { access, topics } = this.#deps;

@@ -6,11 +6,11 @@
 import type { Action, ResourceType } from '@relevo/base/rights';
 
 /** The ACL action that an operation requires for each resource type, such as `{ topic: 'write' }`. */
-export type Row = { readonly [Type in ResourceType]?: Action };
+export type RequiredAclActions = { readonly [Type in ResourceType]?: Action };
 
-export type Operation = keyof typeof OPERATIONS;
+export type Operation = keyof typeof ACL_ACTIONS_BY_OPERATION;
 
-export const OPERATIONS = {
+export const ACL_ACTIONS_BY_OPERATION = {
   // Permissions for writing and reading records.
   produce: { transactionalId: 'write', topic: 'write' },
   // Either right is enough: the one on the cluster, or the one on any topic.

@@ -4,7 +4,7 @@
  * name a client.
  */
 import type { Ports } from '@relevo/base/ports';
-import { printable } from '@relevo/base/printable';
+import { escapeControlCharacters } from '@relevo/base/printable';
 import { KINDS, STATE_KINDS } from '@relevo/base/state-budgets';
 import type { StateBudgets } from '@relevo/base/state-budgets';
 import type { ClientLoad, ThreadLoad } from '@relevo/base/thread-usage';
@@ -44,18 +44,18 @@ export interface OverloadDeps extends Pick<Ports, 'threadBudget'> {
 }
 
 /** Lists this broker's CPU and memory overloads. They name clients, so show them only to authorized callers. */
-export const overloadsOf = ({ threadBudget, stateBudgets }: OverloadDeps): Overload[] => [
+export const currentOverloads = ({ threadBudget, stateBudgets }: OverloadDeps): Overload[] => [
   ...ofThread(threadBudget.load()),
   ...ofState(stateBudgets),
 ];
 
-export function measureOverloads(deps: OverloadDeps & Pick<Ports, 'metrics'>): void {
+export function registerOverloadMetrics(deps: OverloadDeps & Pick<Ports, 'metrics'>): void {
   const { metrics, threadBudget } = deps;
   metrics.measure(
     'relevo_overloaded',
     '1 while clients overload the thread or have nearly filled a budget of state, else 0',
     () => {
-      const overloaded = new Set(overloadsOf(deps).map(({ resource }) => resource));
+      const overloaded = new Set(currentOverloads(deps).map(({ resource }) => resource));
       return ['thread', ...REPORTED_KINDS].map((resource) => ({
         labels: { resource },
         value: Number(overloaded.has(resource)),
@@ -118,7 +118,7 @@ function clientText(row: ClientLoad, { windowMs, busyMs }: ThreadLoad): string {
     .map(([what, name]) =>
       name === '*'
         ? `several ${what}s`
-        : `${what} ${printable(JSON.stringify(name.slice(0, NAME_LENGTH_MAX)))}`,
+        : `${what} ${escapeControlCharacters(JSON.stringify(name.slice(0, NAME_LENGTH_MAX)))}`,
     );
   const rate = Math.ceil((1000 * row.count) / windowMs);
   return `${percent(row.busyMs / (busyMs || 1))} ${row.request} (${rate}/s) from ${who.join(', ')}`;

@@ -1,7 +1,7 @@
 /** Decides which user's ACLs apply when a queue (share group) writes to its dead-letter topic. */
 import type { Actor } from '@relevo/base/rights';
-import type { Access } from './access.ts';
-import { actorOf, callerFor } from './caller.ts';
+import type { AccessControl } from './access.ts';
+import { auditActorOf, callerFromIdentity } from './caller.ts';
 import type { Caller } from './caller.ts';
 
 /** A user without permissions. A mirrored queue writes dead letters as this user if its owner is not trusted. */
@@ -12,22 +12,30 @@ const NOBODY: Actor = { user: '', roles: [], isAdmin: false, host: '' };
  * dead-letter topic. Returns undefined (no ACL check) for an anonymous caller while ACLs are not
  * enforced, so that turning ACLs on later does not stop the share group.
  */
-export const deadLetterOwner = (access: Access, caller: Caller): Actor | undefined =>
-  caller.principal.kind === 'user' || access.mode === 'enforce' ? actorOf(caller) : undefined;
+export const deadLetterOwner = (access: AccessControl, caller: Caller): Actor | undefined =>
+  caller.principal.kind === 'user' || access.mode === 'enforce' ? auditActorOf(caller) : undefined;
 
 /**
  * Returns the user as whom a share group copied from another cluster writes its dead letters. That
  * is `user`, who configured it there, provided that `user` may configure it in this cluster too.
  * Otherwise it is a user without permissions.
  */
-export function importedOwner(access: Access, queue: string, user: string): Actor | undefined {
+export function importedDeadLetterOwner(
+  access: AccessControl,
+  queue: string,
+  user: string,
+): Actor | undefined {
   if (user === '') return access.mode === 'enforce' ? NOBODY : undefined;
   const owner = { ...NOBODY, user };
-  return access.allows(callerFor(owner), 'alterSettings', 'group', queue) ? owner : NOBODY;
+  return access.allows(callerFromIdentity(owner), 'alterSettings', 'group', queue) ? owner : NOBODY;
 }
 
 /** Whether the user who configured a dead-letter topic may write to it now. A denial is not audited. */
-export const ownerMayWrite = (access: Access, owner: Actor, topic: string): boolean =>
+export const deadLetterOwnerMayWrite = (
+  access: AccessControl,
+  owner: Actor,
+  topic: string,
+): boolean =>
   owner.user === NOBODY.user
     ? access.mode !== 'enforce'
-    : access.allows(callerFor(owner), 'produce', 'topic', topic);
+    : access.allows(callerFromIdentity(owner), 'produce', 'topic', topic);

@@ -56,11 +56,11 @@ export class ProduceWindow {
   }
 
   bytesAt(nowMs: number): number {
-    return nowMs >= this.opensMs ? this.#bytesMax : this.#bytes;
+    return nowMs >= this.resetsAtMs ? this.#bytesMax : this.#bytes;
   }
 
   /** The time at which the limit on bytes in flight resets to its maximum if no low-volume producer writes again. */
-  get opensMs(): number {
+  get resetsAtMs(): number {
     return this.#observedMs + FORGET_MS;
   }
 
@@ -80,7 +80,7 @@ export class ProduceWindow {
     period.tookMs += nowMs - fromMs;
     if (nowMs < period.fromMs + PERIOD_MS) return;
     this.#period = { fromMs: nowMs, writes: 0, tookMs: 0 };
-    const targetMs = Math.max(TARGET_MIN_MS, TARGET_FACTOR * this.#usualMs(nowMs));
+    const targetMs = Math.max(TARGET_MIN_MS, TARGET_FACTOR * this.#baselineLatencyMs(nowMs));
     const factor = targetMs / (period.tookMs / period.writes);
     const isUnused = this.#bytes > Math.max(UNUSED_BYTES_MAX, 2 * aheadBytes);
     if (isUnused && (factor >= 1 || isUnqueued)) this.#resize(this.#bytes / FACTOR_MAX);
@@ -96,7 +96,7 @@ export class ProduceWindow {
   }
 
   /** Estimates the latency of a write with nothing queued ahead of it. Never less than the fastest recent write. */
-  #usualMs(nowMs: number): number {
+  #baselineLatencyMs(nowMs: number): number {
     const { sinceMs, currentMs, lastMs } = this.#fastest;
     // If the fastest write was measured long ago, do not use it to cap the latency estimate: the
     // disks may have become slower since.

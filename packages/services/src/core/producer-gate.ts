@@ -12,7 +12,7 @@ import { ProduceWindow } from './produce-window.ts';
 /** The estimated memory that an unacknowledged batch takes in addition to its own bytes. */
 const OVERHEAD_BYTES = 256;
 /** A producer with more bytes in flight than this, or than its fair share, counts as heavy and is paused first. */
-export const LIGHT_BYTES_MAX: number = 64 * 1024;
+export const LIGHT_PRODUCER_BYTES_MAX: number = 64 * 1024;
 /** How long a producer still counts as heavy (first to be paused) after it last had many bytes in flight. */
 const HEAVY_MS = 1_000;
 /** High-volume producers may fill at most this fraction of the memory for produce requests. The rest is for others. */
@@ -22,11 +22,11 @@ const WINDOW_SHARE_MAX = 0.75;
  * Returns how full a buffer of `bytesMax` may get by accepting a write of `writeBytes`. Small
  * writes may overfill it by an eighth, so that large writes cannot crowd them out.
  */
-export const limitFor = (writeBytes: number, bytesMax: number): number =>
-  writeBytes <= LIGHT_BYTES_MAX ? bytesMax + bytesMax / 8 : bytesMax;
+export const fillLimitFor = (writeBytes: number, bytesMax: number): number =>
+  writeBytes <= LIGHT_PRODUCER_BYTES_MAX ? bytesMax + bytesMax / 8 : bytesMax;
 
 /** A producer's connection or stream. */
-export interface ProducerOutlet {
+export interface PausableProducer {
   /** Stops reading from the producer's connection. Called when the broker has too many bytes in flight. */
   hold(): void;
   release(): void;
@@ -40,19 +40,19 @@ export interface ProducerPool {
 }
 
 interface Sender {
-  readonly outlet: ProducerOutlet;
+  readonly outlet: PausableProducer;
   bytes: number;
   heavyUntilMs: number;
   isHeld: boolean;
 }
 
-export class ProducerGate {
+export class ProducerBackpressure {
   readonly #bytesMax: number;
   readonly #clock: Clock;
   readonly #timers: Timers;
   readonly #usage: ThreadUsage | undefined;
   readonly #window: ProduceWindow;
-  readonly #senders = new Map<ProducerOutlet, Sender>();
+  readonly #senders = new Map<PausableProducer, Sender>();
   /** The high-volume producers, which are paused first. The least recently active comes first. */
   readonly #heavy = new Set<Sender>();
   #bytes = 0;
@@ -79,10 +79,10 @@ export class ProducerGate {
     return this.#bytes;
   }
 
-  attach(outlet: ProducerOutlet): () => void {
+  attach(outlet: PausableProducer): () => void {
     const sender = { outlet, bytes: 0, heavyUntilMs: -Infinity, isHeld: false };
     this.#senders.set(outlet, sender);
-    this.#tell(sender);
+    this.#applyPause(sender);
     return () => {
       this.#senders.delete(outlet);
       this.#heavy.delete(sender);
@@ -107,19 +107,19 @@ export class ProducerGate {
         this.#count(sender, bytes);
         if (bytes > 0 && this.#heavy.delete(sender)) this.#heavy.add(sender);
         this.#review(this.#clock.monotonicMs());
-        this.#tell(sender);
+        this.#applyPause(sender);
       },
     };
   }
 
   /** Counts a batch as in flight. Call the returned function once, when the batch is answered. */
-  take(batchBytes: number, from?: ProducerOutlet): (isReplicated?: boolean) => void {
+  take(batchBytes: number, from?: PausableProducer): (isReplicated?: boolean) => void {
     const bytes = batchBytes + OVERHEAD_BYTES;
     const sender = from && this.#senders.get(from);
     const fromMs = this.#clock.monotonicMs();
     const aheadBytes = this.#windowBytes;
     this.#count(sender, bytes);
-    if (sender !== undefined) this.#weigh(sender, fromMs);
+    if (sender !== undefined) this.#classifyProducer(sender, fromMs);
     this.#review(fromMs);
     return (isReplicated = false) => {
       const nowMs = this.#clock.monotonicMs();
@@ -127,7 +127,7 @@ export class ProducerGate {
         this.#window.observe({ fromMs, nowMs, aheadBytes });
       this.#count(sender, -bytes);
       this.#review(nowMs);
-      if (sender !== undefined) this.#tell(sender);
+      if (sender !== undefined) this.#applyPause(sender);
     };
   }
 
@@ -141,13 +141,13 @@ export class ProducerGate {
   }
 
   /** Decides whether a producer has so many bytes in flight that it is among the first to be paused. */
-  #weigh(sender: Sender, nowMs: number): void {
+  #classifyProducer(sender: Sender, nowMs: number): void {
     const shareBytes = this.#window.bytesAt(nowMs) / this.#activeSenders;
-    if (sender.bytes > Math.min(LIGHT_BYTES_MAX, shareBytes))
+    if (sender.bytes > Math.min(LIGHT_PRODUCER_BYTES_MAX, shareBytes))
       sender.heavyUntilMs = nowMs + HEAVY_MS;
     this.#heavy.delete(sender);
     if (nowMs < sender.heavyUntilMs) this.#heavy.add(sender);
-    this.#tell(sender);
+    this.#applyPause(sender);
   }
 
   #review(nowMs: number): void {
@@ -164,7 +164,7 @@ export class ProducerGate {
     // Pause or resume each producer. A resumed producer may synchronously send enough to reach the
     // limit on in-flight bytes again, and the remaining producers then stay paused.
     for (const sender of [...(concernsAll ? this.#senders.values() : this.#heavy)])
-      this.#tell(sender);
+      this.#applyPause(sender);
   }
 
   /**
@@ -173,7 +173,7 @@ export class ProducerGate {
    * partition.
    */
   #watchOpening(nowMs: number): void {
-    const leftMs = this.#window.opensMs - nowMs;
+    const leftMs = this.#window.resetsAtMs - nowMs;
     if (this.#paused === 'heavy' && leftMs > 0) {
       this.#opening ??= this.#timers.after(Math.ceil(leftMs), () => {
         this.#opening = undefined;
@@ -185,7 +185,7 @@ export class ProducerGate {
     }
   }
 
-  #tell(sender: Sender): void {
+  #applyPause(sender: Sender): void {
     const { outlet } = sender;
     // Always pause a producer whose unacknowledged batches alone take over half of the memory
     // limit.

@@ -15,10 +15,10 @@ import {
   FIRST_PRODUCER_ID,
   isProducerIdIssued,
   producerIdOf,
-  restoreFence,
+  preRestoreProducerError,
 } from '@relevo/controller/cluster/producer-id-commands';
-import { markedId } from '@relevo/domain/lasting-ids';
-import type { Access } from './access.ts';
+import { withLastingMark } from '@relevo/domain/lasting-ids';
+import type { AccessControl } from './access.ts';
 import type { Caller } from './caller.ts';
 
 export interface ProducerIdBlock {
@@ -27,20 +27,20 @@ export interface ProducerIdBlock {
 }
 
 /** The producer id and epoch by which partitions identify a producer. */
-export interface NewProducer {
+export interface ProducerIdAndEpoch {
   readonly id: number;
   readonly epoch: number;
 }
 
-export interface ProducerIdsDeps {
+export interface ProducerIdAllocatorDeps {
   readonly random: Random;
-  readonly access: Access;
+  readonly access: AccessControl;
   readonly allocate: () => Promise<ProducerIdBlock>;
   readonly image: () => ClusterImage;
 }
 
-export class ProducerIds {
-  readonly #deps: ProducerIdsDeps;
+export class ProducerIdAllocator {
+  readonly #deps: ProducerIdAllocatorDeps;
   #next = 0;
   #end = 0;
   /**
@@ -49,9 +49,9 @@ export class ProducerIds {
    * ids.
    */
   #restoredFrom = '';
-  #asking: Promise<void> | undefined;
+  #pendingRefill: Promise<void> | undefined;
 
-  constructor(deps: ProducerIdsDeps) {
+  constructor(deps: ProducerIdAllocatorDeps) {
     this.#deps = deps;
   }
 
@@ -60,12 +60,12 @@ export class ProducerIds {
    * own epochs. Rejects if a restore from backup has fenced the client's previous producer id,
    * `formerId`.
    */
-  async init(caller: Caller, id = -1, epoch = -1, formerId = -1): Promise<NewProducer> {
+  async init(caller: Caller, id = -1, epoch = -1, formerId = -1): Promise<ProducerIdAndEpoch> {
     const { access } = this.#deps;
     if (!access.allowsSome(caller, 'initProducer', 'topic'))
       access.check(caller, 'initProducer', 'cluster');
     if (id !== -1) throw this.#refusal(id);
-    const fence = restoreFence(this.#deps.image(), formerId);
+    const fence = preRestoreProducerError(this.#deps.image(), formerId);
     if (fence !== undefined) throw fence;
     if (epoch === -1) return this.take();
     const message = `producer epoch ${epoch} without a producer id: omit both to get a new id`;
@@ -73,18 +73,20 @@ export class ProducerIds {
   }
 
   /** Returns an unused producer id with epoch 0. Does no authorization. */
-  async take({ isLasting = false }: { readonly isLasting?: boolean } = {}): Promise<NewProducer> {
+  async take({
+    isLasting = false,
+  }: { readonly isLasting?: boolean } = {}): Promise<ProducerIdAndEpoch> {
     const { restoredFrom = '' } = this.#deps.image().archive ?? {};
     if (restoredFrom !== this.#restoredFrom) this.#end = 0;
     this.#restoredFrom = restoredFrom;
     while (this.#next >= this.#end) {
-      this.#asking ??= this.#refill().finally(() => {
-        this.#asking = undefined;
+      this.#pendingRefill ??= this.#refill().finally(() => {
+        this.#pendingRefill = undefined;
       });
-      await this.#asking;
+      await this.#pendingRefill;
     }
     const id = producerIdOf(this.#next++, this.#deps.random.float());
-    return { id: markedId(id, isLasting), epoch: 0 };
+    return { id: withLastingMark(id, isLasting), epoch: 0 };
   }
 
   async #refill(): Promise<void> {

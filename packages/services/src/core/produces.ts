@@ -1,10 +1,10 @@
 /**
  * Serves produce requests for clients of any protocol, with limits, metrics and back-pressure.
  *
- * The total size of unacknowledged batches is limited per broker. Above the limit, `ProducerGate`
+ * The total size of unacknowledged batches is limited per broker. Above the limit, `ProducerBackpressure`
  * stops reading from connections, so that flow control slows their producers down.
  */
-import { budgetWithin } from '@relevo/base/memory-share';
+import { scaledMemoryBudget } from '@relevo/base/memory-share';
 import type { Clock, Counter, Histogram, Metrics, Timers } from '@relevo/base/ports';
 import type { ThreadBudget } from '@relevo/base/thread-budget';
 import type { ClientPartition } from '@relevo/node/peers/calls/records';
@@ -18,11 +18,11 @@ import type {
   ProducerRules,
   RecordCheck,
 } from '@relevo/replicas/partition-io';
-import type { Access } from './access.ts';
+import type { AccessControl } from './access.ts';
 import type { Caller } from './caller.ts';
-import { ProducerGate } from './producer-gate.ts';
-import type { ProducerOutlet, ProducerPool } from './producer-gate.ts';
-import type { Topics } from './topics.ts';
+import { ProducerBackpressure } from './producer-gate.ts';
+import type { PausableProducer, ProducerPool } from './producer-gate.ts';
+import type { TopicMetadataService } from './topics.ts';
 
 export type { AppendOutcome, AppendRefusal, ProducerRules };
 
@@ -65,14 +65,14 @@ interface TransactionalPath {
   ): void;
 }
 
-export interface ProducesDeps {
+export interface ProduceRequestHandlerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly metrics: Metrics;
   /** Records how long producers are paused, for overload reports. */
   readonly threadBudget?: Pick<ThreadBudget, 'usage'>;
-  readonly access: Access;
-  readonly topics: Pick<Topics, 'refusal'>;
+  readonly access: AccessControl;
+  readonly topics: Pick<TopicMetadataService, 'refusal'>;
   readonly partitions: Pick<PartitionIo, 'append'>;
   readonly checkFor?: (caller: Caller, topicId: string) => RecordCheck | undefined;
   /**
@@ -83,8 +83,8 @@ export interface ProducesDeps {
   readonly memoryBytes?: number | undefined;
 }
 
-export class Produces {
-  readonly #deps: ProducesDeps;
+export class ProduceRequestHandler {
+  readonly #deps: ProduceRequestHandlerDeps;
   readonly #requests: Counter;
   readonly #errors: Counter;
   readonly #seconds: Histogram;
@@ -92,22 +92,23 @@ export class Produces {
    * Pauses client connections when too many produced bytes are unacknowledged. It counts both
    * batches appended on this broker and batches forwarded to other brokers.
    */
-  readonly #inFlight: ProducerGate;
+  readonly #inFlight: ProducerBackpressure;
   /**
    * Pauses other brokers that forward too many batches to this one. It counts only batches appended
    * locally. If it also counted outgoing batches, two brokers that forward to each other could
    * deadlock.
    */
-  readonly #appended: ProducerGate;
+  readonly #appended: ProducerBackpressure;
   #lastArrivalMs = -Infinity;
   #transactional: TransactionalPath | undefined;
 
-  constructor(deps: ProducesDeps) {
+  constructor(deps: ProduceRequestHandlerDeps) {
     this.#deps = deps;
     const bytesMax =
-      deps.inFlightBytesMax ?? budgetWithin(deps.memoryBytes ?? Infinity, IN_FLIGHT_BYTES_MAX);
-    this.#inFlight = new ProducerGate(bytesMax, deps, deps.threadBudget?.usage);
-    this.#appended = new ProducerGate(bytesMax, deps);
+      deps.inFlightBytesMax ??
+      scaledMemoryBudget(deps.memoryBytes ?? Infinity, IN_FLIGHT_BYTES_MAX);
+    this.#inFlight = new ProducerBackpressure(bytesMax, deps, deps.threadBudget?.usage);
+    this.#appended = new ProducerBackpressure(bytesMax, deps);
     const { metrics } = deps;
     this.#requests = metrics.counter(
       'relevo_produce_requests_total',
@@ -147,7 +148,7 @@ export class Produces {
   }
 
   /** Registers a producer's connection, so that back-pressure can pause it. Returns a function that unregisters it. */
-  attach(outlet: ProducerOutlet): () => void {
+  attach(outlet: PausableProducer): () => void {
     return this.#inFlight.attach(outlet);
   }
 
@@ -163,7 +164,7 @@ export class Produces {
    * Registers a stream on which another broker forwards batches, so that it is paused while too
    * many bytes appended on this broker are unacknowledged. Returns a function that unregisters it.
    */
-  attachBroker(outlet: ProducerOutlet): () => void {
+  attachBroker(outlet: PausableProducer): () => void {
     return this.#appended.attach(outlet);
   }
 
@@ -171,7 +172,7 @@ export class Produces {
    * Counts a produce request that is forwarded to another broker towards this broker's in-flight
    * bytes. Call the returned function to release the bytes when the request is answered.
    */
-  passOn(bytes: number, from?: ProducerOutlet): () => void {
+  countForwarded(bytes: number, from?: PausableProducer): () => void {
     const release = this.#inFlight.take(bytes, from);
     let isOpen = true;
     return () => {
@@ -200,7 +201,7 @@ export class Produces {
     caller: Caller,
     request: ProduceRequest,
     done: (outcome: AppendOutcome) => void,
-    from?: ProducerOutlet,
+    from?: PausableProducer,
   ): void {
     const arrivedMs = this.#deps.clock.monotonicMs();
     const bytes = request.batch.length;

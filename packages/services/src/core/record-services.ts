@@ -2,27 +2,28 @@ import { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { Component } from '@relevo/node/component';
+import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { InternalTopics } from '@relevo/node/coordinators/internal-topics';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { BrokerLifecycle } from '@relevo/node/lifecycle/broker-lifecycle';
 import type { ControllerClient } from '@relevo/node/lifecycle/controller-client';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
-import type { Access } from './access.ts';
-import { Fetches } from './fetches.ts';
+import type { AccessControl } from './access.ts';
+import { FetchRequestHandler } from './fetches.ts';
 import type { FetchBudget } from './fetch-budget.ts';
-import { Offsets } from './offsets.ts';
-import { ProducerIds } from './producer-ids.ts';
-import { Produces } from './produces.ts';
-import type { ProducesDeps } from './produces.ts';
-import type { Topics } from './topics.ts';
+import { OffsetService } from './offsets.ts';
+import { ProducerIdAllocator } from './producer-ids.ts';
+import { ProduceRequestHandler } from './produces.ts';
+import type { ProduceRequestHandlerDeps } from './produces.ts';
+import type { TopicMetadataService } from './topics.ts';
 
-export interface RecordServicesDeps extends Ports, Required<Pick<ProducesDeps, 'checkFor'>> {
-  readonly access: Access;
+export interface RecordServicesDeps
+  extends Ports, Required<Pick<ProduceRequestHandlerDeps, 'checkFor'>> {
+  readonly access: AccessControl;
   readonly fetchBudget: FetchBudget;
   readonly memoryBytes?: number | undefined;
-  readonly topics: Topics;
+  readonly topics: TopicMetadataService;
   readonly image: () => ClusterImage;
   readonly partitions: PartitionIo;
   readonly lifecycle: Pick<BrokerLifecycle, 'brokerEpoch'>;
@@ -33,19 +34,19 @@ export interface RecordServicesDeps extends Ports, Required<Pick<ProducesDeps, '
 /** Produce and fetch services for clients of any protocol. */
 export interface RecordServices {
   readonly partitions: PartitionIo;
-  readonly produces: Produces;
-  readonly fetches: Fetches;
-  readonly offsets: Offsets;
-  readonly producerIds: ProducerIds;
+  readonly produces: ProduceRequestHandler;
+  readonly fetches: FetchRequestHandler;
+  readonly offsets: OffsetService;
+  readonly producerIds: ProducerIdAllocator;
   readonly internalTopics: InternalTopics;
-  readonly component: Component;
+  readonly component: NodeComponent;
 }
 
 export function createRecordServices(config: NodeConfig, deps: RecordServicesDeps): RecordServices {
   const { lifecycle, client, partitions } = deps;
-  const produces = new Produces(deps);
-  const fetches = new Fetches(deps);
-  const producerIds = new ProducerIds({
+  const produces = new ProduceRequestHandler(deps);
+  const fetches = new FetchRequestHandler(deps);
+  const producerIds = new ProducerIdAllocator({
     ...deps,
     allocate: async () => {
       const { brokerEpoch } = lifecycle;
@@ -58,6 +59,6 @@ export function createRecordServices(config: NodeConfig, deps: RecordServicesDep
   });
   const component = { name: 'record services', stop: () => fetches.close() };
   const internalTopics = new InternalTopics(deps);
-  const offsets = new Offsets(deps);
+  const offsets = new OffsetService(deps);
   return { partitions, produces, fetches, offsets, producerIds, internalTopics, component };
 }

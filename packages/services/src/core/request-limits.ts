@@ -5,22 +5,22 @@
 import { ApiError } from '@relevo/base/errors';
 
 /** Limit for the number of topics, partitions or offsets in one request. */
-export const ENTRIES_MAX = 20_000;
+export const REQUEST_ENTRIES_MAX = 20_000;
 /** Limit for the number of settings in one request. */
-export const SETTINGS_MAX = 1_000;
+export const REQUEST_SETTINGS_MAX = 1_000;
 /** How many entries of a large request are handled per event-loop turn. */
 export const ENTRIES_PER_TURN = 500;
 
 /** A request has more entries than a limit allows. */
-export class LimitError extends ApiError {}
+export class RequestLimitError extends ApiError {}
 
 /**
  * Throws INVALID_REQUEST if `count` exceeds `max`. `what` names the entries in the message, for
  * example `partitions`.
  */
-export function checkCount(what: string, count: number, max: number = ENTRIES_MAX): void {
+export function checkCount(what: string, count: number, max: number = REQUEST_ENTRIES_MAX): void {
   if (count <= max) return;
-  throw new LimitError(
+  throw new RequestLimitError(
     'INVALID_REQUEST',
     `${count} ${what} in one request: at most ${max} are allowed; use several requests`,
   );
@@ -35,5 +35,5 @@ export function distinct<Entry extends string | number>(
   return [...new Set(entries)];
 }
 
-export const receiveAdvice = (bytesMax: number): string =>
+export const receiveLimitAdvice = (bytesMax: number): string =>
   `this client can only receive messages of ${bytesMax} bytes: upgrade the SDK, or raise receive_bytes_max`;

@@ -9,13 +9,13 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { partitionImage } from '@relevo/controller/metadata/partition-image';
 import { sizeLimits } from '@relevo/controller/cluster/size-limits';
 import type { SizeLimit } from '@relevo/controller/cluster/size-limits';
-import type { GroupHost } from '@relevo/node/coordinators/group-host';
-import type { Access } from './access.ts';
+import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
+import type { AccessControl } from './access.ts';
 import type { Caller } from './caller.ts';
 import type { Operation } from './operations.ts';
-import type { Topics } from './topics.ts';
+import type { TopicMetadataService } from './topics.ts';
 
-export interface Routed {
+export interface RoutedRequest {
   readonly caller: Caller;
   readonly operation: Operation;
   /** The request's transactional id. Missing or empty if it is not part of a transaction. */
@@ -24,18 +24,18 @@ export interface Routed {
   readonly topics?: readonly string[] | null | undefined;
 }
 
-export interface RoutingDeps {
-  readonly access: Access;
+export interface RequestRouterDeps {
+  readonly access: AccessControl;
   readonly image: () => ClusterImage;
-  readonly topics: Pick<Topics, 'refusal'>;
-  readonly groups: Pick<GroupHost, 'locate'>;
+  readonly topics: Pick<TopicMetadataService, 'refusal'>;
+  readonly groups: Pick<GroupCoordinatorAccess, 'locate'>;
 }
 
-export class Routing {
+export class RequestRouter {
   readonly localId: BrokerId;
-  readonly #deps: RoutingDeps;
+  readonly #deps: RequestRouterDeps;
 
-  constructor(localId: BrokerId, deps: RoutingDeps) {
+  constructor(localId: BrokerId, deps: RequestRouterDeps) {
     this.localId = localId;
     this.#deps = deps;
   }
@@ -49,7 +49,7 @@ export class Routing {
    * Returns the leader of a partition. If there is none, or the caller lacks a right, returns this
    * broker, which then answers with the error. If `topic` is empty, `id` identifies the topic.
    */
-  leader(routed: Routed, topic: string, id: string, partition: number): BrokerId {
+  leader(routed: RoutedRequest, topic: string, id: string, partition: number): BrokerId {
     const { image, topics } = this.#deps;
     const topicId = topic === '' ? id : (image().topicsByName.get(topic)?.id ?? '');
     const leader = partitionImage(image(), topicId, partition)?.leader ?? NO_BROKER;
@@ -61,7 +61,7 @@ export class Routing {
    * Returns the broker that coordinates the group, or rejects if there is none. For an unauthorized
    * caller it returns this broker, which then answers with the authorization error.
    */
-  async coordinator(routed: Routed, group: string): Promise<BrokerId> {
+  async coordinator(routed: RoutedRequest, group: string): Promise<BrokerId> {
     const { access, groups } = this.#deps;
     const { caller, operation, topics } = routed;
     const isAllowed =
@@ -84,7 +84,7 @@ export class Routing {
    * unauthorized caller it returns only this broker, which then answers with the authorization
    * error.
    */
-  brokersFor({ caller, operation }: Routed): BrokerId[] {
+  brokersFor({ caller, operation }: RoutedRequest): BrokerId[] {
     return this.#deps.access.allows(caller, operation, 'cluster') ? this.brokers() : [this.localId];
   }
 
@@ -100,7 +100,7 @@ export class Routing {
     return this.#allowsTransaction({ caller, operation: 'describeTransaction', transactionalId });
   }
 
-  #allowsTransaction({ caller, operation, transactionalId: id }: Routed): boolean {
+  #allowsTransaction({ caller, operation, transactionalId: id }: RoutedRequest): boolean {
     return !id || this.#deps.access.allows(caller, operation, 'transactionalId', id);
   }
 }

@@ -1,13 +1,13 @@
 /** Stops clients from bypassing schema ACLs, for example by referencing a forbidden schema from their own. */
-import { CONTEXT_SETTING, contextOf, contextSetTo } from '@relevo/domain/schema-contexts';
+import { CONTEXT_SETTING, contextOf, parseContextSetting } from '@relevo/domain/schema-contexts';
 import { contextOfTopic, exposedSubjects } from '@relevo/controller/schemas/contexts';
-import type { Access, Known } from './access.ts';
+import type { AccessControl, TopicLookupDeps } from './access.ts';
 import type { Caller } from './caller.ts';
 
-export type MayRead = (subject: string) => boolean;
+export type SubjectReadCheck = (subject: string) => boolean;
 
-export const subjectsOpenTo =
-  (access: Access, caller: Caller): MayRead =>
+export const subjectReadCheckFor =
+  (access: AccessControl, caller: Caller): SubjectReadCheck =>
   (subject) =>
     access.allows(caller, 'readSchemas', 'subject', subject);
 
@@ -15,8 +15,8 @@ export const subjectsOpenTo =
  * Throws unless the caller may read all schemas that a schema references. Each is checked before
  * its own dependencies, so that the error does not reveal what an unreadable schema refers to.
  */
-export function checkImports(
-  access: Access,
+export function authorizeSchemaReferences(
+  access: AccessControl,
   caller: Caller,
   imports: readonly { readonly subject: string }[],
 ): void {
@@ -31,14 +31,14 @@ export function checkImports(
  * subjects in the new context. That is waived for a subject that does not exist yet, provided that
  * the context is empty or has some subject that the caller may read.
  */
-export function checkContextChoice(
-  { access, image }: Known,
+export function authorizeSchemaContext(
+  { access, image }: TopicLookupDeps,
   caller: Caller,
   topic: string,
   settings: ReadonlyMap<string, string>,
 ): void {
-  const context = contextSetTo(settings.get(CONTEXT_SETTING));
+  const context = parseContextSetting(settings.get(CONTEXT_SETTING));
   if (!context || context === contextOfTopic(image(), topic)) return;
-  for (const subject of exposedSubjects(image(), topic, subjectsOpenTo(access, caller)))
+  for (const subject of exposedSubjects(image(), topic, subjectReadCheckFor(access, caller)))
     if (contextOf(subject) === context) access.check(caller, 'readSchemas', 'subject', subject);
 }

@@ -8,8 +8,8 @@ import type { AlterTopicConfig } from '@relevo/controller/commands';
 import { isListSetting } from '@relevo/controller/settings/topic-config';
 import type { DescribedSetting } from '@relevo/controller/settings/topic-config';
 
-export type PresentSettings = readonly Pick<DescribedSetting, 'name' | 'value' | 'isDefault'>[];
-export type WholeValues = Pick<AlterTopicConfig, 'set' | 'unset'>;
+export type CurrentSettings = readonly Pick<DescribedSetting, 'name' | 'value' | 'isDefault'>[];
+export type ResolvedSettingChange = Pick<AlterTopicConfig, 'set' | 'unset'>;
 
 export interface SettingChange {
   readonly name: string;
@@ -26,10 +26,10 @@ export interface SettingChange {
  * Turns incremental changes into whole values to set and unset. Settings that are not named keep
  * their values. Throws an ApiError for an invalid change.
  */
-export function changedSettings(
-  config: PresentSettings,
+export function resolveIncrementalChanges(
+  config: CurrentSettings,
   changes: readonly SettingChange[],
-): WholeValues {
+): ResolvedSettingChange {
   if (new Set(changes.map(({ name }) => name)).size !== changes.length) {
     throw new ApiError(
       'INVALID_REQUEST',
@@ -61,10 +61,10 @@ export function changedSettings(
 }
 
 /** Returns the change after which a topic or group has the `wanted` settings and no others. */
-export const replacedSettings = (
-  config: PresentSettings,
+export const resolveReplacement = (
+  config: CurrentSettings,
   wanted: ReadonlyMap<string, string>,
-): WholeValues => ({
+): ResolvedSettingChange => ({
   set: wanted,
   unset: config
     .filter(({ name, isDefault }) => !isDefault && !wanted.has(name))

@@ -2,22 +2,22 @@
  * Caches large metadata responses, so that each is built and encoded once for many callers. Each
  * caller is still authorized: the cache key has the topics that it may see.
  */
-import type { Metadata } from './topics.ts';
+import type { DescribedMetadata } from './topics.ts';
 
 /** Responses with fewer partitions are not cached: building them is about as fast as a cache lookup. */
 const PARTITIONS_MIN = 64;
 /** Limit for the total number of partitions in the cached metadata responses, which then take a few megabytes. */
 const PARTITIONS_MAX = 30_000;
 
-export class SharedAnswers<Answer extends object> {
+export class MetadataResponseCache<Answer extends object> {
   /** The cached metadata responses, oldest first. */
-  readonly #answers = new Map<string, { readonly answer: Answer; readonly partitions: number }>();
+  readonly #responses = new Map<string, { readonly answer: Answer; readonly partitions: number }>();
   #partitions = 0;
   /** The encoded bytes of each cached response, or undefined until it is first sent. */
   readonly #encoded = new WeakMap<Answer, Uint8Array | undefined>();
 
   /** Returns the cached response, or builds it. `variant` adds other inputs, such as the API version, to the key. */
-  get(metadata: Metadata, build: () => Answer, variant?: unknown): Answer {
+  get(metadata: DescribedMetadata, build: () => Answer, variant?: unknown): Answer {
     let partitions = 0;
     for (const topic of metadata.topics) {
       if ('error' in topic) return build();
@@ -30,22 +30,22 @@ export class SharedAnswers<Answer extends object> {
       variant,
       { ...metadata, topics: metadata.topics.map(({ id }) => id) },
     ]);
-    const known = this.#answers.get(key)?.answer;
+    const known = this.#responses.get(key)?.answer;
     if (known !== undefined) return known;
     const answer = build();
     this.#partitions += partitions;
-    for (const [oldKey, old] of this.#answers) {
+    for (const [oldKey, old] of this.#responses) {
       if (this.#partitions <= PARTITIONS_MAX) break;
-      this.#answers.delete(oldKey);
+      this.#responses.delete(oldKey);
       this.#partitions -= old.partitions;
     }
-    this.#answers.set(key, { answer, partitions });
+    this.#responses.set(key, { answer, partitions });
     this.#encoded.set(answer, undefined);
     return answer;
   }
 
   /** Returns the encoding of a cached response, which must not be modified, or undefined if it is not cached. */
-  bytesOf(answer: Answer, encode: () => Uint8Array): Uint8Array | undefined {
+  encodingOf(answer: Answer, encode: () => Uint8Array): Uint8Array | undefined {
     if (!this.#encoded.has(answer)) return undefined;
     const bytes = this.#encoded.get(answer) ?? encode();
     this.#encoded.set(answer, bytes);

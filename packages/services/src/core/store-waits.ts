@@ -24,7 +24,7 @@ interface Pass {
   readonly bytes: number;
 }
 
-export class StoreWaits {
+export class RemoteFetchWaits {
   readonly #loads: Promise<void>[] = [];
   readonly #hasError: boolean = false;
   readonly #mustWait: boolean;

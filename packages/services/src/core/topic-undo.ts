@@ -6,15 +6,18 @@ import { oldestFirst } from '@relevo/controller/topics/purge-policy';
 import { lastRestoreOf } from '@relevo/controller/metadata/topic-image';
 import { checkNameLength } from '@relevo/controller/topics/topic-names';
 import { checkDeletionEnabled } from '@relevo/node/config/deletion-switch';
-import { limitedUndoMs } from '@relevo/node/config/erasure-limits';
+import { deletedTopicRetentionMs } from '@relevo/node/config/erasure-limits';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import type { Admin, AdminDeps } from './admin.ts';
+import type { ClusterAdminService, ClusterAdminServiceDeps } from './admin.ts';
 import type { Caller } from './caller.ts';
-import { checkContextChoice } from './schema-rights.ts';
+import { authorizeSchemaContext } from './schema-rights.ts';
 
-export interface TopicUndoDeps extends Pick<AdminDeps, 'access' | 'controller' | 'image'> {
-  readonly admin: Admin;
+export interface DeletedTopicServiceDeps extends Pick<
+  ClusterAdminServiceDeps,
+  'access' | 'controller' | 'image'
+> {
+  readonly admin: ClusterAdminService;
   readonly settings: NodeSettings;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
 }
@@ -37,10 +40,10 @@ interface DeletedTopic extends RestoredTopic {
 
 const LIST_HINT = 'see "relevo topic list --deleted"';
 
-export class TopicUndo {
-  readonly #deps: TopicUndoDeps;
+export class DeletedTopicService {
+  readonly #deps: DeletedTopicServiceDeps;
 
-  constructor(deps: TopicUndoDeps) {
+  constructor(deps: DeletedTopicServiceDeps) {
     this.#deps = deps;
   }
 
@@ -84,7 +87,7 @@ export class TopicUndo {
       const message = `${others.length + 1} deleted topics had the name "${name}": choose one by its id; ${LIST_HINT}`;
       throw new ApiError('INVALID_REQUEST', message);
     }
-    if (newName !== name) checkContextChoice(this.#deps, caller, newName, config);
+    if (newName !== name) authorizeSchemaContext(this.#deps, caller, newName, config);
     const count = access.beginMutation(caller);
     const restoring = controller
       .for(caller)
@@ -109,7 +112,7 @@ export class TopicUndo {
 
   get #periodMs(): number {
     const { image, settings } = this.#deps;
-    return limitedUndoMs(image(), settings.current);
+    return deletedTopicRetentionMs(image(), settings.current);
   }
 
   #find({ topic, topicId }: NamedTopic): [HiddenTopic, ...HiddenTopic[]] {

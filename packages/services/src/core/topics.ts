@@ -6,9 +6,9 @@
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { BrokerId, Uuid } from '@relevo/base/ids';
-import { startOf } from '@relevo/base/incarnation';
+import { brokerRunId } from '@relevo/base/incarnation';
 import type { Action, ResourceType } from '@relevo/base/rights';
-import { ABSENT_TOPIC, isTopicName } from '@relevo/base/topic-name';
+import { NONEXISTENT_TOPIC, isTopicName } from '@relevo/base/topic-name';
 import { METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
 import type {
   BrokerImage,
@@ -20,12 +20,12 @@ import { partitionImage } from '@relevo/controller/metadata/partition-image';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import { addressOn } from '@relevo/node/metadata/broker-address';
+import { addressOnListener } from '@relevo/node/metadata/broker-address';
 import type { TopicRef } from '@relevo/node/peers/calls/records';
 import type { PartitionAddress, ReadRefusal } from '@relevo/replicas/partition-io';
-import { refusalOf } from './access.ts';
-import type { Access } from './access.ts';
-import type { AutoTopics, CreateInternal } from './auto-topics.ts';
+import { authorizationError } from './access.ts';
+import type { AccessControl } from './access.ts';
+import type { TopicAutoCreator, CreateInternalTopic } from './auto-topics.ts';
 import type { Caller } from './caller.ts';
 import type { Operation } from './operations.ts';
 import { checkCount } from './request-limits.ts';
@@ -35,7 +35,7 @@ export type Topic = LiveTopic;
 export type TopicPartition = PartitionImage;
 
 /** A topic in a metadata request, given by its name or by its id. */
-export type WantedTopic = string | { readonly id: string };
+export type RequestedTopic = string | { readonly id: string };
 
 /** A requested topic that cannot be described, with the reason. */
 export interface MissingTopic {
@@ -76,7 +76,7 @@ export interface MetadataStamp {
   readonly controllerId: number;
 }
 
-export interface Metadata extends MetadataStamp {
+export interface DescribedMetadata extends MetadataStamp {
   readonly brokers: readonly Broker[];
   /** Each requested topic or its error, in the order of the request. */
   readonly topics: readonly (Topic | MissingTopic)[];
@@ -85,12 +85,12 @@ export interface Metadata extends MetadataStamp {
 export interface DescribeOptions {
   readonly create?: boolean;
   /** Without it, `create` leaves internal topics out. */
-  readonly createInternal?: CreateInternal;
+  readonly createInternal?: CreateInternalTopic;
 }
 
-export interface TopicsDeps {
+export interface TopicMetadataServiceDeps {
   readonly clusterId: string;
-  readonly access: Access;
+  readonly access: AccessControl;
   readonly image: () => ClusterImage;
   /** The id of the active controller; undefined: none is known. */
   readonly controllerId: () => number | undefined;
@@ -101,13 +101,13 @@ export interface TopicsDeps {
   /**
    * Returns the creator of missing topics, or undefined if `auto.create.topics.enable` is false.
    */
-  readonly autoTopics?: () => AutoTopics | undefined;
+  readonly autoTopics?: () => TopicAutoCreator | undefined;
 }
 
-export class Topics {
-  readonly #deps: TopicsDeps;
+export class TopicMetadataService {
+  readonly #deps: TopicMetadataServiceDeps;
 
-  constructor(deps: TopicsDeps) {
+  constructor(deps: TopicMetadataServiceDeps) {
     this.#deps = deps;
   }
 
@@ -161,7 +161,7 @@ export class Topics {
     if (access.refusal(caller, operation, 'topic', name) === undefined) return undefined;
     // In the error, show the topic's id instead of its name if the caller may not learn the name.
     const shown = name === ref.topic || this.isVisible(caller, name) ? name : ref.topicId;
-    const { code, message } = refusalOf(operation, 'topic', shown);
+    const { code, message } = authorizationError(operation, 'topic', shown);
     return { kind: 'refused', code, message };
   }
 
@@ -206,9 +206,9 @@ export class Topics {
    */
   async describe(
     caller: Caller,
-    wanted?: readonly WantedTopic[],
+    wanted?: readonly RequestedTopic[],
     { create = false, createInternal }: DescribeOptions = {},
-  ): Promise<Metadata> {
+  ): Promise<DescribedMetadata> {
     const { freshness } = this.#deps;
     const autoTopics = this.#deps.autoTopics?.();
     freshness.assertInformed();
@@ -218,7 +218,7 @@ export class Topics {
       (one) => this.#errorOf(caller, one, this.#find(one), false) === 'LEADER_NOT_AVAILABLE',
     );
     const isSure = missing.length === 0 || (await errorIn(freshness.untilCurrent())) === undefined;
-    const failures = new Map<WantedTopic, ErrorCode | undefined>();
+    const failures = new Map<RequestedTopic, ErrorCode | undefined>();
     if (isSure && create && autoTopics !== undefined) {
       const names = missing.filter((one) => typeof one === 'string');
       await Promise.all(
@@ -231,7 +231,7 @@ export class Topics {
   }
 
   /** Describes brokers and topics from what this node knows now, without asking the controller. */
-  known(caller: Caller, wanted?: readonly WantedTopic[]): Metadata {
+  known(caller: Caller, wanted?: readonly RequestedTopic[]): DescribedMetadata {
     const { freshness } = this.#deps;
     freshness.assertInformed();
     return this.#metadata(caller, wanted, freshness.isCurrent);
@@ -239,10 +239,10 @@ export class Topics {
 
   #metadata(
     caller: Caller,
-    wanted: readonly WantedTopic[] | undefined,
+    wanted: readonly RequestedTopic[] | undefined,
     isSure: boolean,
-    failures?: ReadonlyMap<WantedTopic, ErrorCode | undefined>,
-  ): Metadata {
+    failures?: ReadonlyMap<RequestedTopic, ErrorCode | undefined>,
+  ): DescribedMetadata {
     const topics =
       wanted?.map((one): Topic | MissingTopic => {
         const topic = this.#find(one);
@@ -266,7 +266,7 @@ export class Topics {
    */
   #errorOf(
     caller: Caller,
-    wanted: WantedTopic,
+    wanted: RequestedTopic,
     topic: Topic | undefined,
     isSure: boolean,
   ): ErrorCode | undefined {
@@ -282,7 +282,7 @@ export class Topics {
     return isSure ? undefined : 'LEADER_NOT_AVAILABLE';
   }
 
-  #find(wanted: WantedTopic): Topic | undefined {
+  #find(wanted: RequestedTopic): Topic | undefined {
     const { topicsByName, topicsById } = this.#deps.image();
     // The id needs no validation before the cast: a malformed id just finds no topic.
     return typeof wanted === 'string'
@@ -293,13 +293,13 @@ export class Topics {
 
 /**
  * Topics whose metadata gRPC clients get without authorization. The SDK needs the partition leaders
- * of the first two to find its coordinators. `ABSENT_TOPIC` never exists: the SDK requests it to
+ * of the first two to find its coordinators. `NONEXISTENT_TOPIC` never exists: the SDK requests it to
  * force a refresh, because a broker updates its metadata before it reports a topic as unknown.
  */
 const PUBLIC_TOPICS: ReadonlySet<string> = new Set([
   GROUPS_TOPIC,
   TRANSACTIONS_TOPIC,
-  ABSENT_TOPIC,
+  NONEXISTENT_TOPIC,
 ]);
 
 /** Whether the caller needs no right for this topic's metadata. Its records still need one. */
@@ -308,11 +308,11 @@ const isPublic = ({ protocol }: Caller, topic: string): boolean =>
 
 const brokerOn = (broker: BrokerImage, listener: string): Broker => ({
   id: broker.id,
-  address: addressOn(broker, listener),
+  address: addressOnListener(broker, listener),
   hasListener: broker.listeners.some((one) => one.listener === listener),
   rack: broker.rack,
   fenced: broker.fenced,
-  start: startOf(broker.directoryId, broker.incarnationId),
+  start: brokerRunId(broker.directoryId, broker.incarnationId),
 });
 
 /** Awaits `work`, and returns the code of its ApiError, or undefined if it has succeeded. */

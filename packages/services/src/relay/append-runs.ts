@@ -18,45 +18,45 @@ import type {
   RunAnswer,
 } from '@relevo/node/peers/keyed-send-calls';
 import { RELAY_PRODUCER } from '@relevo/replicas/partition-io';
-import { CLUSTER } from '../core/access.ts';
-import type { AppendOutcome, Produces } from '../core/produces.ts';
-import { ATTEMPT_MS } from './leader-writer.ts';
+import { INTERNAL_CALLER } from '../core/access.ts';
+import type { AppendOutcome, ProduceRequestHandler } from '../core/produces.ts';
+import { APPEND_ATTEMPT_TIMEOUT_MS } from './leader-writer.ts';
 import type { LeaderWriterDeps } from './leader-writer.ts';
-import type { CallNumbers } from './numbered-sends.ts';
+import type { ClientSequence } from './numbered-sends.ts';
 import { buildBatches } from './plain-jobs.ts';
-import type { Portion } from './portions.ts';
+import type { BatchPortion } from './portions.ts';
 
-export const NOT_WRITTEN: RunAnswer = { appended: undefined, isInDoubt: false };
+export const NOT_WRITTEN_OUTCOME: RunAnswer = { appended: undefined, isInDoubt: false };
 const IN_DOUBT: RunAnswer = { appended: undefined, isInDoubt: true };
 
-export interface NumberedBatch extends Portion {
-  readonly numbers: CallNumbers;
+export interface NumberedBatch extends BatchPortion {
+  readonly numbers: ClientSequence;
 }
 
 /** The batches that must reach the log in the order in which they join a run. All must join in one turn. */
-export interface Chain {
+export interface OrderedBatchChain {
   /** Set when a batch of the chain could not join. The later ones then cannot either. */
   isBroken: boolean;
 }
 
-export interface RunEntry {
+export interface AppendRunEntry {
   readonly batch: NumberedBatch;
-  readonly chain: Chain | undefined;
+  readonly chain: OrderedBatchChain | undefined;
   /** The time at which the batch's send times out, on the monotonic clock. */
   readonly endMs: number;
   readonly resolve: (answer: RunAnswer) => void;
 }
 
 /** Sends a run to the partition's leader, and resolves each entry. */
-export async function sendRun(
+export async function sendAppendRun(
   { image, clock, crc32c }: LeaderWriterDeps,
   appendRun: AppendRun,
   { topicId, partition }: { readonly topicId: Uuid; readonly partition: number },
-  entries: readonly RunEntry[],
+  entries: readonly AppendRunEntry[],
 ): Promise<void> {
   const leader = image().topicsById.get(topicId)?.partitions[partition]?.leader ?? NO_BROKER;
-  if (leader === NO_BROKER) return entries.forEach(({ resolve }) => resolve(NOT_WRITTEN));
-  const numbers = new Map<Chain | undefined, number>([[undefined, 0]]);
+  if (leader === NO_BROKER) return entries.forEach(({ resolve }) => resolve(NOT_WRITTEN_OUTCOME));
+  const numbers = new Map<OrderedBatchChain | undefined, number>([[undefined, 0]]);
   const bytes = buildBatches(
     entries.map(({ batch }) => batch),
     crc32c,
@@ -67,7 +67,10 @@ export async function sendRun(
     return { batch, chain: numbers.get(chain) ?? 0 };
   });
   const endMs = entries.reduce((least, entry) => Math.min(least, entry.endMs), Infinity);
-  const timeoutMs = Math.max(1, Math.floor(Math.min(endMs - clock.monotonicMs(), ATTEMPT_MS)));
+  const timeoutMs = Math.max(
+    1,
+    Math.floor(Math.min(endMs - clock.monotonicMs(), APPEND_ATTEMPT_TIMEOUT_MS)),
+  );
   const request = { id: 0, topicId, partition, timeoutMs, batches };
   const response = await appendRun(leader, request, timeoutMs).catch((error: unknown) => {
     if (!(error instanceof ApiError)) throw error;
@@ -76,12 +79,12 @@ export async function sendRun(
 }
 
 /** Appends a run as the leader. Resolves when each batch is committed or refused. */
-export function serveRun(
-  produces: Produces,
+export function serveAppendRun(
+  produces: ProduceRequestHandler,
   { id, topicId, partition, timeoutMs, batches }: AppendRunRequest,
 ): Promise<AppendRunResponse> {
   return new Promise((resolve) => {
-    const answers = batches.map(() => NOT_WRITTEN);
+    const answers = batches.map(() => NOT_WRITTEN_OUTCOME);
     const brokenChains = new Set<number>();
     let left = batches.length;
     batches.forEach(({ batch, chain }, at) => {
@@ -103,7 +106,7 @@ export function serveRun(
         // An earlier batch of the chain may still wait for its append, and be refused then.
         isWithdrawn: chain === 0 ? undefined : () => brokenChains.has(chain),
       } as const;
-      produces.produce(CLUSTER, request, done);
+      produces.produce(INTERNAL_CALLER, request, done);
     });
   });
 }

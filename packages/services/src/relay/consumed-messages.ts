@@ -13,20 +13,20 @@ const MESSAGE_RECORDS_MAX = 4_000;
 /** Upper limit of the wire format's overhead for a record, and for each of its headers. */
 const FIELD_BYTES_MAX = 64;
 /** A record with this many headers is too large for any message. */
-export const TOO_MANY_HEADERS: number = Math.ceil(RPC_MESSAGE_BYTES_MAX / FIELD_BYTES_MAX);
+export const OVERSIZED_HEADER_COUNT: number = Math.ceil(RPC_MESSAGE_BYTES_MAX / FIELD_BYTES_MAX);
 
 /**
  * Groups the records into messages, in order. Stops at the first record that is too large for any
  * message, and returns the error for it as `tooLarge`.
  */
-export function inMessages(
+export function splitIntoMessages(
   records: readonly ConsumedRecord[],
   partitionName: string,
 ): { readonly messages: readonly ConsumedRecord[][]; readonly tooLarge: ReadError | undefined } {
   const messages: ConsumedRecord[][] = [];
   let room = 0;
   for (const record of records) {
-    const bytes = sizeOf(record);
+    const bytes = maxEncodedSize(record);
     if (bytes > RPC_MESSAGE_BYTES_MAX) {
       return { messages, tooLarge: tooLargeError(record, partitionName, bytes) };
     }
@@ -43,7 +43,7 @@ export function inMessages(
 }
 
 /** An upper limit of the encoded size, in bytes. */
-export function sizeOf({ key, value, headers }: ConsumedRecord): number {
+export function maxEncodedSize({ key, value, headers }: ConsumedRecord): number {
   let bytes = FIELD_BYTES_MAX + (key?.length ?? 0) + (value?.length ?? 0);
   for (const header of headers) {
     // A UTF-16 code unit takes at most three bytes in UTF-8.

@@ -5,33 +5,37 @@ import { KeyShard } from '@relevo/coordination/idempotency/key-shard';
 import type { KeyCalls } from '@relevo/coordination/idempotency/key-shard';
 import { NameShard } from '@relevo/coordination/idempotency/name-shard';
 import type { StoredNames } from '@relevo/coordination/idempotency/name-shard';
-import type { Component } from '@relevo/node/component';
+import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { Coordinators } from '@relevo/node/coordinators/coordinators';
 import type { CoordinatorsDeps } from '@relevo/node/coordinators/coordinators';
-import { KEY_SHARDS } from '@relevo/node/peers/calls/stateless';
-import { KeyedSends } from './keyed-sends.ts';
-import type { KeyedSendsDeps } from './keyed-sends.ts';
-import { PlanSwaps } from './plan-swaps.ts';
+import { IDEMPOTENCY_SHARD_CALL } from '@relevo/node/peers/calls/stateless';
+import { IdempotentSends } from './keyed-sends.ts';
+import type { IdempotentSendsDeps } from './keyed-sends.ts';
+import { SendPlanSwapper } from './plan-swaps.ts';
 
 /** How often the names of jobs are looked at within their retention time. */
 const NAME_CHECKS = 4;
 
 /** The coordinators of idempotency keys also store the names of jobs. Each watcher gets those on this broker now and then. */
-export type NameWatchers = Set<(names: StoredNames) => void>;
+export type JobNameWatchers = Set<(names: StoredNames) => void>;
 
-export function createKeyedSends(
+export function createIdempotentSends(
   config: NodeConfig,
-  deps: CoordinatorsDeps & Omit<KeyedSendsDeps, 'keys' | 'swaps'>,
+  deps: CoordinatorsDeps & Omit<IdempotentSendsDeps, 'keys' | 'swaps'>,
 ): {
-  readonly keyedSends: KeyedSends;
-  readonly nameWatchers: NameWatchers;
-  readonly component: Component;
+  readonly keyedSends: IdempotentSends;
+  readonly nameWatchers: JobNameWatchers;
+  readonly component: NodeComponent;
 } {
-  const watchers: NameWatchers = new Set();
+  const watchers: JobNameWatchers = new Set();
   const keys = keyCoordinators(config, deps, watchers);
   return {
-    keyedSends: new KeyedSends({ ...deps, keys, swaps: new PlanSwaps({ ...deps, keys }) }),
+    keyedSends: new IdempotentSends({
+      ...deps,
+      keys,
+      swaps: new SendPlanSwapper({ ...deps, keys }),
+    }),
     nameWatchers: watchers,
     component: { name: 'idempotency keys', stop: () => keys.stop() },
   };
@@ -40,7 +44,7 @@ export function createKeyedSends(
 function keyCoordinators(
   config: NodeConfig,
   deps: CoordinatorsDeps,
-  watchers: NameWatchers,
+  watchers: JobNameWatchers,
 ): Coordinators<KeyCalls, StoredNames> {
   const replicationSetting = 'transaction.state.log.replication.factor';
   // Idempotency keys must not outlive producer ids. The retry of an unfinished request is
@@ -55,7 +59,7 @@ function keyCoordinators(
     noticeEveryMs: config['share.job.names.retention.ms'] / NAME_CHECKS,
   };
   return new Coordinators<KeyCalls, StoredNames>(deps, {
-    call: KEY_SHARDS,
+    call: IDEMPOTENCY_SHARD_CALL,
     brokerId: brokerId(config['node.id']),
     level: HTTP_LEVEL,
     partitions: 3,

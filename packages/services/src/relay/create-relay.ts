@@ -8,24 +8,24 @@ import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
 import { RELAY_APPEND, RELAY_FETCH, RELAY_OFFSETS } from '@relevo/node/peers/calls/records';
 import type {
   AppendAnswer,
-  Fetched,
+  LeaderFetchResult,
   LeaderAppend,
   LeaderFetch,
   LeaderLookUps,
-  Leaders,
+  PartitionLeaderCalls,
 } from '@relevo/node/peers/leaders';
-import { oldLeaders } from '@relevo/node/peers/old-leaders';
+import { legacyLeaderCalls } from '@relevo/node/peers/old-leaders';
 import { defineAppendRun } from '@relevo/node/peers/keyed-send-calls';
 import { RELAY_PRODUCER } from '@relevo/replicas/partition-io';
-import { CLUSTER } from '../core/access.ts';
-import type { FetchedPart } from '../core/fetches.ts';
-import { hasMore } from '../core/fetches.ts';
+import { INTERNAL_CALLER } from '../core/access.ts';
+import type { PartitionFetchOutcome } from '../core/fetches.ts';
+import { hasMoreRecords } from '../core/fetches.ts';
 import type { RecordServices } from '../core/record-services.ts';
-import { serveRun } from './append-runs.ts';
+import { serveAppendRun } from './append-runs.ts';
 import { Relay } from './relay.ts';
 import type { RelayDeps } from './relay.ts';
 import { SHORT_WAIT_MS } from './leader-fetches.ts';
-import { WriterEpochs } from './writer-epochs.ts';
+import { WriterFencing } from './writer-epochs.ts';
 
 export interface CreateRelayDeps
   extends
@@ -37,14 +37,14 @@ export interface CreateRelayDeps
 
 export function createRelay(deps: CreateRelayDeps): {
   readonly relay: Relay;
-  readonly leaders: Leaders;
+  readonly leaders: PartitionLeaderCalls;
 } {
   const leaders = defineLeaders(deps);
   const newProducer = (): ReturnType<RelayDeps['newProducer']> => deps.producerIds.take();
   const untilCurrent = (): Promise<void> => deps.freshness.untilCurrent();
   const appendRun = defineAppendRun(
     deps.brokerCalls,
-    (request) => serveRun(deps.produces, request),
+    (request) => serveAppendRun(deps.produces, request),
     (stream) => deps.produces.attachBroker(stream),
   );
   return { relay: new Relay({ ...deps, leaders, appendRun, newProducer, untilCurrent }), leaders };
@@ -56,43 +56,50 @@ export function createRelay(deps: CreateRelayDeps): {
  * Appends and fetches each use a separate stream, because appends may be paused by back-pressure
  * and fetches have large responses.
  */
-function defineLeaders(deps: CreateRelayDeps): Leaders {
+function defineLeaders(deps: CreateRelayDeps): PartitionLeaderCalls {
   const { brokerCalls, produces, fetches, offsets } = deps;
-  const old = oldLeaders(brokerCalls);
+  const old = legacyLeaderCalls(brokerCalls);
   const append = appender(deps);
-  const fetch = (request: LeaderFetch): Promise<readonly Fetched[]> =>
+  const fetch = (request: LeaderFetch): Promise<readonly LeaderFetchResult[]> =>
     new Promise((done, fail) => {
       const partitions = request.partitions.map((at) => ({ ...at, leaderEpoch: -1 }));
       // The calling broker uses `SHORT_WAIT_MS` for fetches that combine many idle consumers. Such
       // a fetch must not wait for one partition's download from the object store, as that delays
       // all.
       const isPoll = request.maxWaitMs === SHORT_WAIT_MS;
-      fetches.fetch(CLUSTER, { ...request, partitions, minBytes: 1, isPoll }, (parts, release) => {
-        // Fail if records exist, but there was no memory to read them. A caller with `maxWaitMs` 0
-        // would mistake an empty response for the end of the log.
-        if (
-          request.maxWaitMs === 0 &&
-          parts.every(isEmpty) &&
-          parts.some((part) => hasMore(request, part))
-        )
-          fail(
-            new ApiError(
-              'THROTTLED',
-              'slow consumers use all of fetch.memory.max.bytes: try again later',
-            ),
-          );
-        else done(parts.map(fetchedOf));
-        release();
-      });
+      fetches.fetch(
+        INTERNAL_CALLER,
+        { ...request, partitions, minBytes: 1, isPoll },
+        (parts, release) => {
+          // Fail if records exist, but there was no memory to read them. A caller with `maxWaitMs` 0
+          // would mistake an empty response for the end of the log.
+          if (
+            request.maxWaitMs === 0 &&
+            parts.every(isEmpty) &&
+            parts.some((part) => hasMoreRecords(request, part))
+          )
+            fail(
+              new ApiError(
+                'THROTTLED',
+                'slow consumers use all of fetch.memory.max.bytes: try again later',
+              ),
+            );
+          else done(parts.map(fetchedOf));
+          release();
+        },
+      );
     });
-  const lookUp = async ({ lookUps, upTo }: LeaderLookUps): ReturnType<Leaders['offsets']> => {
+  const lookUp = async ({
+    lookUps,
+    upTo,
+  }: LeaderLookUps): ReturnType<PartitionLeaderCalls['offsets']> => {
     const answers = await offsets.list(
-      CLUSTER,
+      INTERNAL_CALLER,
       lookUps.map((at) => ({ ...at, leaderEpoch: -1, upTo })),
     );
     const byEpoch = lookUps.filter(({ endOfEpoch }) => endOfEpoch !== undefined);
     const queries = byEpoch.map((at) => ({ ...at, leaderEpoch: -1, epoch: at.endOfEpoch ?? -1 }));
-    const ends = queries.length === 0 ? [] : await offsets.epochEnds(CLUSTER, queries);
+    const ends = queries.length === 0 ? [] : await offsets.epochEnds(INTERNAL_CALLER, queries);
     return answers.map((answer, index) => {
       const at = lookUps[index];
       const end = at && ends[byEpoch.indexOf(at)];
@@ -112,7 +119,7 @@ function defineLeaders(deps: CreateRelayDeps): Leaders {
   };
 }
 
-const isEmpty = ({ outcome }: FetchedPart): boolean =>
+const isEmpty = ({ outcome }: PartitionFetchOutcome): boolean =>
   outcome.kind === 'records' && outcome.batches.length === 0;
 
 function appender({
@@ -120,7 +127,7 @@ function appender({
   partitions,
   random,
 }: CreateRelayDeps): (request: LeaderAppend) => Promise<AppendAnswer> {
-  const epochs = new WriterEpochs(random);
+  const epochs = new WriterFencing(random);
   const refused = { kind: 'refused', code: 'NOT_LEADER_OR_FOLLOWER', written: 'no' } as const;
   return (request) =>
     new Promise((done) => {
@@ -135,7 +142,7 @@ function appender({
       const guard = fence && epochs.admit(fence, leaderEpoch);
       if (guard === undefined)
         produces.produce(
-          CLUSTER,
+          INTERNAL_CALLER,
           { ...request, leaderEpoch, check, producerRules: RELAY_PRODUCER },
           done,
         );
@@ -143,7 +150,10 @@ function appender({
     });
 }
 
-function fetchedOf({ target: { topicId, partition }, outcome }: FetchedPart): Fetched {
+function fetchedOf({
+  target: { topicId, partition },
+  outcome,
+}: PartitionFetchOutcome): LeaderFetchResult {
   const { kind } = outcome;
   if (kind === 'refused') return { topicId, partition, ...outcome };
   if (kind === 'diverging') return { topicId, partition, kind, endOffset: outcome.from.endOffset };

@@ -8,12 +8,12 @@ import { BatchError } from '@relevo/record/batch-error';
 import { BatchFilter } from '@relevo/record/batch-filter';
 import { ATTRIBUTES_AT, COMPRESSION_MASK, readBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
-import { DECOMPRESSED_BYTES_MAX, Hold } from '@relevo/record/compression';
+import { DECOMPRESSED_BYTES_MAX, DecompressionReservation } from '@relevo/record/compression';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import { openRecords } from '@relevo/record/records';
+import { openRecordCursor } from '@relevo/record/records';
 import type { RecordCursor } from '@relevo/record/records';
 import { batchesOf, verifyCrc } from '@relevo/record/validate';
-import { TOO_MANY_HEADERS, sizeOf } from './consumed-messages.ts';
+import { OVERSIZED_HEADER_COUNT, maxEncodedSize } from './consumed-messages.ts';
 
 export interface DecodedBatch {
   /**
@@ -54,7 +54,7 @@ const SHARED_BYTES_MAX = 1024 * 1024;
  * Estimates the memory to reserve for decoding the fetched batches. One large record can exceed the
  * estimate.
  */
-export function expectedBytes({ batches }: FetchedBatches): number {
+export function estimateDecodedBytes({ batches }: FetchedBatches): number {
   try {
     for (const { at, complete } of batchesOf(batches)) {
       if (complete && ((batches[at + ATTRIBUTES_AT + 1] ?? 0) & COMPRESSION_MASK) !== 0)
@@ -152,9 +152,9 @@ export class BatchDecoder {
     const { codecs, timers } = this.#deps;
     const origin = { partition: progress.partition, leaderEpoch };
     const records: ConsumedRecord[] = [];
-    const hold = new Hold();
+    const hold = new DecompressionReservation();
     try {
-      const cursor = await openRecords(bytes, 0, codecs, DECOMPRESSED_BYTES_MAX, { hold });
+      const cursor = await openRecordCursor(bytes, 0, codecs, DECOMPRESSED_BYTES_MAX, { hold });
       const isHuge = compression !== 'none' && cursor.bytes.length > EXPANDED_BYTES_AIM;
       if (compression !== 'none' && !isHuge) progress.memoryBytes += cursor.bytes.length;
       for (let count = 1; cursor.next(); count++) {
@@ -162,15 +162,15 @@ export class BatchDecoder {
         if (count % (isSkipped ? SKIPPED_PER_TURN : RECORDS_PER_TURN) === 0) await nextTurn(timers);
         if (isSkipped) continue;
         if (progress.room <= 0) return { nextOffset: cursor.offset, leaderEpoch, records };
-        const record = plainRecord(cursor, origin);
-        const size = sizeOf(record);
+        const record = recordAtCursor(cursor, origin);
+        const size = maxEncodedSize(record);
         const objectBytes = OBJECT_BYTES * (1 + record.headers.length);
         progress.room -= Math.max(size, objectBytes);
         progress.memoryBytes += objectBytes + (isHuge ? size : 0);
         // Copy records out of a huge batch, because a reference into its buffer would keep the
         // whole batch in memory. A record that is too large to send needs no copy: the request
         // fails on it.
-        records.push(isHuge && size <= RPC_MESSAGE_BYTES_MAX ? copyOf(record) : record);
+        records.push(isHuge && size <= RPC_MESSAGE_BYTES_MAX ? copyRecord(record) : record);
       }
       return { nextOffset, leaderEpoch, records };
     } finally {
@@ -179,7 +179,7 @@ export class BatchDecoder {
   }
 }
 
-export function copyOf(record: ConsumedRecord): ConsumedRecord {
+export function copyRecord(record: ConsumedRecord): ConsumedRecord {
   const copy = (bytes: Uint8Array | undefined): Uint8Array | undefined =>
     bytes && new Uint8Array(bytes);
   const headers = record.headers.map(({ key, value }) => ({ key, value: copy(value) }));
@@ -187,14 +187,14 @@ export function copyOf(record: ConsumedRecord): ConsumedRecord {
 }
 
 /**
- * Returns the record at the cursor. Its headers are cut off at `TOO_MANY_HEADERS`; a record with
+ * Returns the record at the cursor. Its headers are cut off at `OVERSIZED_HEADER_COUNT`; a record with
  * that many is too large to be sent anyway.
  */
-export function plainRecord(
+export function recordAtCursor(
   cursor: RecordCursor,
   { partition, leaderEpoch }: Pick<ConsumedRecord, 'partition' | 'leaderEpoch'>,
 ): ConsumedRecord {
-  const headers = cursor.firstHeaders(TOO_MANY_HEADERS);
+  const headers = cursor.firstHeaders(OVERSIZED_HEADER_COUNT);
   return {
     partition,
     leaderEpoch,

@@ -24,30 +24,30 @@ import { METADATA_VERSION, SCHEMAS_LEVEL, levelOf } from '@relevo/controller/clu
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { userEpoch } from '@relevo/controller/parts/deleted-users';
 import { timelineOf } from '@relevo/controller/metadata/topic-image';
-import { checkAllowed, refusalByState } from '@relevo/controller/topics/topic-state';
+import { checkAllowed, topicStateError } from '@relevo/controller/topics/topic-state';
 import type { KeyCalls } from '@relevo/coordination/idempotency/key-shard';
 import type { Timeline } from '@relevo/domain/timeline';
 import { REMEMBERED_BATCHES } from '@relevo/log/producers/producer-state';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
-import { tokensOf } from '@relevo/record/receipt-token';
+import { receiptTokensOf } from '@relevo/record/receipt-token';
 import type { RunAnswer, RunAppended } from '@relevo/node/peers/keyed-send-calls';
-import type { Access } from '../core/access.ts';
+import type { AccessControl } from '../core/access.ts';
 import { userOf } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
 import { withRetries } from '../core/failover-retries.ts';
 import type { RetryDeps } from '../core/failover-retries.ts';
-import type { NewProducer, ProducerIds } from '../core/producer-ids.ts';
-import { NOT_WRITTEN } from './append-runs.ts';
-import type { Chain, NumberedBatch } from './append-runs.ts';
+import type { ProducerIdAndEpoch, ProducerIdAllocator } from '../core/producer-ids.ts';
+import { NOT_WRITTEN_OUTCOME } from './append-runs.ts';
+import type { OrderedBatchChain, NumberedBatch } from './append-runs.ts';
 import { buildBatch } from './plain-jobs.ts';
-import type { Written } from './plain-jobs.ts';
+import type { PartitionWriteResult } from './plain-jobs.ts';
 import { SEND_TIMEOUT_DEFAULT_MS } from './plain-producer.ts';
-import type { PlanSwaps } from './plan-swaps.ts';
-import { portionsOf, receiptsOf } from './portions.ts';
-import type { Layout } from './portions.ts';
-import type { PlainRecord, Receipt, SendRequest, Trace } from './records.ts';
+import type { SendPlanSwapper } from './plan-swaps.ts';
+import { splitIntoBatches, receiptsOf } from './portions.ts';
+import type { BatchLayout } from './portions.ts';
+import type { PlainRecord, Receipt, SendRequest, TraceContext } from './records.ts';
 import type { Relay } from './relay.ts';
-import { fits, tracedPortions } from './traced-records.ts';
+import { fitsInBatch, portionsWithTraceHeaders } from './traced-records.ts';
 
 /** A digest has the first 18 bytes of a SHA-256 hash, in base64. */
 const DIGEST_LENGTH = 24;
@@ -61,25 +61,25 @@ const RECORD_SHARES = [1, 0.9, 0.7, 0.5, 0.25];
 /** The ids of the schemas that the keys and the values of a request are encoded with. */
 export type SchemaIds = { [Part in 'key' | 'value']?: number | undefined };
 
-export interface KeyedSend extends Pick<
+export interface IdempotentSend extends Pick<
   SendRequest,
   'topic' | 'records' | 'receiptTokens' | 'timeoutMs'
 > {
   readonly key: string;
   /** Keeps the plan, in place of the coordinator of the idempotency key. */
-  readonly store?: PlanStore | undefined;
+  readonly store?: SendPlanStore | undefined;
   /**
    * The raw bytes of the request that the records were made from. A retry with the same idempotency
    * key is refused if these bytes differ.
    */
   readonly source: readonly (Uint8Array | string)[];
   /** The W3C trace context for the records. A retry uses that of the first attempt, even if it sends another. */
-  readonly trace?: Trace | undefined;
+  readonly trace?: TraceContext | undefined;
   /**
    * Encodes the records by their schemas; the result is written in place of `records`. On a retry,
    * `schemaIds` names the schemas that the first attempt used.
    */
-  readonly encode?: ((schemaIds?: SchemaIds) => Promise<Encoded>) | undefined;
+  readonly encode?: ((schemaIds?: SchemaIds) => Promise<EncodedSend>) | undefined;
   /** Fields to add to the records. A retry uses those of the first attempt, even if it sends others. */
   readonly details?: RecordDetails | undefined;
   /** A number that tells this send and its retries from other sends with the same idempotency key. */
@@ -91,12 +91,12 @@ interface RecordDetails extends Pick<PlainRecord, 'partition' | 'timestampMs'> {
 }
 
 /** A request whose plan is stored under its idempotency key. */
-export interface Claim {
+export interface ClaimedSend {
   /**
    * Starts the write ahead of `carryOut`, behind the earlier ones of `chain`. Call `carryOut` for a
    * chain's claims one after the other, each once the one before is written.
    */
-  begin(chain: Chain): void;
+  begin(chain: OrderedBatchChain): void;
   /**
    * Writes what is missing, calls `onWritten` if it did, and stores the offsets. `isRepeat` is
    * false for only one `sendId`.
@@ -105,23 +105,23 @@ export interface Claim {
 }
 
 /** Holds the plan of one send, as text. The methods work like those of `KeyCalls`. */
-export interface PlanStore {
+export interface SendPlanStore {
   get(): Promise<string>;
   swap(change: Omit<KeyCalls['swap'][0], 'key'>): Promise<string>;
 }
 
-export interface Encoded extends Pick<SendRequest, 'records'> {
+export interface EncodedSend extends Pick<SendRequest, 'records'> {
   readonly schemaIds?: SchemaIds | undefined;
 }
 
 /** Thrown when an idempotency key was already used for a request with other records. */
-export class KeyReused extends ApiError {}
+export class IdempotencyKeyReusedError extends ApiError {}
 
 /**
  * The parameters from which any broker can rebuild the same batches for a send with an idempotency
  * key. They are stored as JSON in `__relevo_idempotency`.
  */
-export interface Plan extends Layout, NewProducer {
+export interface SendPlan extends BatchLayout, ProducerIdAndEpoch {
   readonly digest: string;
   /** The schemas used by the first attempt. A retry must use the same ones, so that it builds identical batches. */
   readonly schemaIds?: SchemaIds | undefined;
@@ -130,7 +130,7 @@ export interface Plan extends Layout, NewProducer {
    * batches, so that an older broker, which ignores this field, splits them in the same way if it
    * handles a retry.
    */
-  readonly trace?: Trace['headers'];
+  readonly trace?: TraceContext['headers'];
   readonly details?: RecordDetails | undefined;
   /** The send that is known to have written the records, or else the one that stored this plan. */
   readonly sendId?: number | undefined;
@@ -147,42 +147,42 @@ export interface Plan extends Layout, NewProducer {
 
 /** A plan, and the text as which it is stored. */
 interface StoredPlan {
-  readonly plan: Plan;
+  readonly plan: SendPlan;
   readonly text: string;
 }
 
 /** The state of one claim. */
 interface Attempt {
-  readonly request: KeyedSend;
-  readonly store: PlanStore;
+  readonly request: IdempotentSend;
+  readonly store: SendPlanStore;
   readonly topic: LiveTopic;
   readonly timeline: string;
   readonly batches: readonly NumberedBatch[];
   /** The plan, if its producer id is this attempt's to reuse. */
-  readonly own: Plan | undefined;
+  readonly own: SendPlan | undefined;
   stored: StoredPlan;
   /** The answer of the run that the only batch has joined, and when the write times out. */
   run: { readonly answer: Promise<RunAnswer>; readonly endMs: number } | undefined;
 }
 
-export interface KeyedSendsDeps extends RetryDeps, Pick<Ports, 'crc32c' | 'cryptography'> {
-  readonly access: Access;
+export interface IdempotentSendsDeps extends RetryDeps, Pick<Ports, 'crc32c' | 'cryptography'> {
+  readonly access: AccessControl;
   readonly image: () => ClusterImage;
   readonly relay: Relay;
-  readonly producerIds: Pick<ProducerIds, 'take'>;
+  readonly producerIds: Pick<ProducerIdAllocator, 'take'>;
   readonly keys: Pick<Coordinators<KeyCalls>, 'call'>;
-  readonly swaps: PlanSwaps;
+  readonly swaps: SendPlanSwapper;
 }
 
-export class KeyedSends {
-  readonly #deps: KeyedSendsDeps;
+export class IdempotentSends {
+  readonly #deps: IdempotentSendsDeps;
   /**
    * Producer ids that are free for the next request, each with an unused epoch. They are kept by the
    * request's topic, and by its partition if it has only one, so that no log has to remember every id.
    */
-  readonly #idle = new Map<Uuid, Map<number | undefined, NewProducer[]>>();
+  readonly #freeProducers = new Map<Uuid, Map<number | undefined, ProducerIdAndEpoch[]>>();
 
-  constructor(deps: KeyedSendsDeps) {
+  constructor(deps: IdempotentSendsDeps) {
     this.#deps = deps;
   }
 
@@ -190,12 +190,12 @@ export class KeyedSends {
    * Writes the records at most once per idempotency key, so the request can be repeated after any
    * error. Each user has its own keys in each topic.
    */
-  async send(caller: Caller, request: KeyedSend): Promise<readonly Receipt[]> {
+  async send(caller: Caller, request: IdempotentSend): Promise<readonly Receipt[]> {
     return (await (await this.claim(caller, request)).carryOut()).receipts;
   }
 
   /** The first half of `send`: stores the request's plan, or finds that of an earlier attempt. */
-  async claim(caller: Caller, request: KeyedSend): Promise<Claim> {
+  async claim(caller: Caller, request: IdempotentSend): Promise<ClaimedSend> {
     const { access, image, relay, producerIds } = this.#deps;
     access.check(caller, 'produce', 'topic', request.topic);
     const topic = await relay.producer.topic(request.topic, request.records);
@@ -208,7 +208,7 @@ export class KeyedSends {
     const store =
       request.store ?? this.storeOf(this.#digest(JSON.stringify([owner, topic.id, request.key])));
     const digest = this.#digest(request.source.map((part) => this.#digest(part)).join());
-    const { records, schemaIds }: Encoded = request.encode
+    const { records, schemaIds }: EncodedSend = request.encode
       ? await request.encode((await this.#storedPlan(store, digest))?.schemaIds)
       : request;
     const detailed = records.map((record) => withDetails(record, request));
@@ -265,7 +265,7 @@ export class KeyedSends {
   }
 
   /** Returns the store that keeps a plan at the coordinator of `key`. */
-  storeOf(key: string): PlanStore {
+  storeOf(key: string): SendPlanStore {
     const deps = this.#deps;
     return {
       get: () => withRetries(deps, () => deps.keys.call(key, 'get', { key })),
@@ -279,7 +279,7 @@ export class KeyedSends {
    */
   #timelineNow(topic: LiveTopic): Timeline | undefined {
     const image = this.#deps.image();
-    if (refusalByState(image, topic.id, 'write', 'write to it') !== undefined) return undefined;
+    if (topicStateError(image, topic.id, 'write', 'write to it') !== undefined) return undefined;
     return timelineOf(image.topicsById.get(topic.id) ?? topic);
   }
 
@@ -290,25 +290,25 @@ export class KeyedSends {
     });
   }
 
-  async #storedPlan(store: PlanStore, digest: string): Promise<Plan | undefined> {
+  async #storedPlan(store: SendPlanStore, digest: string): Promise<SendPlan | undefined> {
     // This lookup finds the schemas that an earlier attempt has used. Skip it if the cluster's
     // `metadata.version` predates schemas, because the coordinator may not support the lookup then.
     if (levelOf(this.#deps.image().features, METADATA_VERSION) < SCHEMAS_LEVEL) return undefined;
     const stored = await store.get();
     if (stored === '') return undefined;
-    const plan = JSON.parse(stored) as Plan;
+    const plan = JSON.parse(stored) as SendPlan;
     checkDigest(plan, digest);
     return plan;
   }
 
-  #claimOf(attempt: Attempt): Claim {
+  #claimOf(attempt: Attempt): ClaimedSend {
     return {
       begin: (chain) => this.#joinRun(attempt, chain),
-      carryOut: (onWritten) => this.#carryOut(attempt, onWritten),
+      carryOut: (onWritten) => this.#executePlan(attempt, onWritten),
     };
   }
 
-  #joinRun(attempt: Attempt, chain?: Chain): void {
+  #joinRun(attempt: Attempt, chain?: OrderedBatchChain): void {
     const { request, topic, batches, stored } = attempt;
     if (stored.plan.written !== undefined) return;
     const only = batches.length === 1 ? batches[0] : undefined;
@@ -318,12 +318,15 @@ export class KeyedSends {
     else if (chain !== undefined) chain.isBroken = true;
   }
 
-  async #carryOut(attempt: Attempt, onWritten?: () => void): ReturnType<Claim['carryOut']> {
+  async #executePlan(
+    attempt: Attempt,
+    onWritten?: () => void,
+  ): ReturnType<ClaimedSend['carryOut']> {
     const { request, store, topic, own, stored } = attempt;
     if (stored.plan.written === undefined) {
       if (attempt.run === undefined) this.#joinRun(attempt);
       try {
-        const { appended, isInDoubt } = (await attempt.run?.answer) ?? NOT_WRITTEN;
+        const { appended, isInDoubt } = (await attempt.run?.answer) ?? NOT_WRITTEN_OUTCOME;
         const answers = appended ? [appended] : await this.#writeAlone(attempt, isInDoubt);
         onWritten?.();
         const done = finished(attempt, answers);
@@ -344,7 +347,10 @@ export class KeyedSends {
     return { receipts: this.#receipts(attempt), isRepeat };
   }
 
-  #writeAlone({ request, topic, batches, run }: Attempt, isInDoubt: boolean): Promise<Written[]> {
+  #writeAlone(
+    { request, topic, batches, run }: Attempt,
+    isInDoubt: boolean,
+  ): Promise<PartitionWriteResult[]> {
     const { producer } = this.#deps.relay;
     // A run that has left the batch in doubt has used up a part of the write's time.
     const call = {
@@ -357,7 +363,7 @@ export class KeyedSends {
     );
   }
 
-  #endMs({ timeoutMs }: KeyedSend): number {
+  #endMs({ timeoutMs }: IdempotentSend): number {
     return (
       this.#deps.clock.monotonicMs() + Math.min(timeoutMs || Infinity, SEND_TIMEOUT_DEFAULT_MS)
     );
@@ -372,7 +378,7 @@ export class KeyedSends {
         'the offset of a written batch',
       );
       const tokens = request.receiptTokens
-        ? tokensOf(
+        ? receiptTokensOf(
             {
               topic: topic.name,
               topicId: topic.id,
@@ -395,22 +401,22 @@ export class KeyedSends {
     return receipts;
   }
 
-  #recycle(topic: LiveTopic, { id, epoch, details }: Plan): void {
+  #recycle(topic: LiveTopic, { id, epoch, details }: SendPlan): void {
     if (epoch < PRODUCER_EPOCH_MAX)
       this.#idleFor(topic, details?.partition).push({ id, epoch: epoch + 1 });
   }
 
-  #idleFor({ id }: LiveTopic, partition: number | undefined): NewProducer[] {
-    const known = this.#idle.get(id)?.get(partition);
+  #idleFor({ id }: LiveTopic, partition: number | undefined): ProducerIdAndEpoch[] {
+    const known = this.#freeProducers.get(id)?.get(partition);
     if (known !== undefined) return known;
     const { topicsById } = this.#deps.image();
     // Deleted topics are dropped only once they are the majority, so that the search is rare.
-    if (this.#idle.size > 2 * topicsById.size) {
-      for (const topicId of this.#idle.keys())
-        if (!topicsById.has(topicId)) this.#idle.delete(topicId);
+    if (this.#freeProducers.size > 2 * topicsById.size) {
+      for (const topicId of this.#freeProducers.keys())
+        if (!topicsById.has(topicId)) this.#freeProducers.delete(topicId);
     }
-    const idle: NewProducer[] = [];
-    this.#idle.set(id, (this.#idle.get(id) ?? new Map()).set(partition, idle));
+    const idle: ProducerIdAndEpoch[] = [];
+    this.#freeProducers.set(id, (this.#freeProducers.get(id) ?? new Map()).set(partition, idle));
     return idle;
   }
 
@@ -421,8 +427,8 @@ export class KeyedSends {
 
 /** Reads the answer of a store. It usually is the text of the plan that was offered. */
 const storedOf = (text: string, offer: StoredPlan): StoredPlan =>
-  // The cast is safe, because only `KeyedSends` writes the stored values.
-  text === offer.text ? offer : { plan: JSON.parse(text) as Plan, text };
+  // The cast is safe, because only `IdempotentSends` writes the stored values.
+  text === offer.text ? offer : { plan: JSON.parse(text) as SendPlan, text };
 
 /** Returns the attempt's plan with the offsets of its batches. */
 function finished(
@@ -439,9 +445,9 @@ function finished(
   return { plan, text: JSON.stringify(plan) };
 }
 
-function checkDigest(plan: Plan, digest: string): void {
+function checkDigest(plan: SendPlan, digest: string): void {
   if (plan.digest === digest) return;
-  throw new KeyReused(
+  throw new IdempotencyKeyReusedError(
     'INVALID_REQUEST',
     'this idempotency key was used for other records: repeat that request unchanged, or use a new key',
   );
@@ -455,7 +461,7 @@ function isCutOff(
   topic: LiveTopic,
   timeline: Timeline,
   records: readonly PlainRecord[],
-  plan: Plan,
+  plan: SendPlan,
 ): boolean {
   if (plan.timeline === undefined || plan.timeline === timeline.id) return false;
   const ends = timeline.ancestors.find(({ id }) => id === plan.timeline)?.ends ?? [];
@@ -465,10 +471,10 @@ function isCutOff(
   if (new Set(areGone).size === 1) return areGone.includes(true);
   const message =
     'a failover or restore has removed some of the records with this idempotency key: send the missing ones with a new key';
-  throw new KeyReused('INVALID_REQUEST', message);
+  throw new IdempotencyKeyReusedError('INVALID_REQUEST', message);
 }
 
-function withDetails(record: PlainRecord, { details }: Pick<Plan, 'details'>): PlainRecord {
+function withDetails(record: PlainRecord, { details }: Pick<SendPlan, 'details'>): PlainRecord {
   if (details === undefined) return record;
   const added = details.headers.map(([key, value]) => ({ key, value: utf8Encode(value) }));
   return {
@@ -483,9 +489,9 @@ function withDetails(record: PlainRecord, { details }: Pick<Plan, 'details'>): P
 function withTrace(
   topic: LiveTopic,
   records: readonly PlainRecord[],
-  trace: Trace | undefined,
-  plan: Plan,
-): Plan {
+  trace: TraceContext | undefined,
+  plan: SendPlan,
+): SendPlan {
   if (trace === undefined) return plan;
   try {
     for (const share of RECORD_SHARES) {
@@ -494,7 +500,7 @@ function withTrace(
         trace: trace.headers,
         batchBytes: Math.floor(plan.batchBytes * share),
       };
-      if (batchesOf(topic, records, traced).every((batch) => fits(batch, plan.batchBytes)))
+      if (batchesOf(topic, records, traced).every((batch) => fitsInBatch(batch, plan.batchBytes)))
         return traced;
     }
   } catch (error) {
@@ -507,13 +513,15 @@ function withTrace(
 function batchesOf(
   { name }: LiveTopic,
   records: readonly PlainRecord[],
-  plan: Plan,
+  plan: SendPlan,
 ): NumberedBatch[] {
   const [id, epoch] = [producerId(plan.id), producerEpoch(plan.epoch)];
   const before = new Map<number, readonly [batches: number, records: number]>();
   const detailed = records.map((record) => withDetails(record, plan));
-  const plain = portionsOf(name, detailed, plan);
-  const portions = plan.trace ? tracedPortions(plain, detailed, plan.trace, plan.wallMs) : plain;
+  const plain = splitIntoBatches(name, detailed, plan);
+  const portions = plan.trace
+    ? portionsWithTraceHeaders(plain, detailed, plan.trace, plan.wallMs)
+    : plain;
   return portions.map((portion) => {
     const { partition, bytes, batchBytesMax } = portion;
     const [count, baseSequence] = before.get(partition) ?? [0, 0];

@@ -16,8 +16,12 @@
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
-import type { FetchPosition, Fetched, Leaders } from '@relevo/node/peers/leaders';
-import type { ReadEnd } from '@relevo/replicas/partition-io';
+import type {
+  FetchPosition,
+  LeaderFetchResult,
+  PartitionLeaderCalls,
+} from '@relevo/node/peers/leaders';
+import type { ReadIsolation } from '@relevo/replicas/partition-io';
 
 /** Long-poll time of a fetch while no other fetch to its leader is in flight. */
 const LONG_WAIT_MS = 2000;
@@ -27,7 +31,7 @@ export const SHORT_WAIT_MS = 50;
  * Limit for concurrent fetches to one leader, by isolation level. The two limits add up to 16, the
  * most that a leader accepts below `metadata.version` 7.
  */
-const REQUESTS_MAX: Readonly<Record<ReadEnd, number>> = { stable: 12, committed: 4 };
+const REQUESTS_MAX: Readonly<Record<ReadIsolation, number>> = { stable: 12, committed: 4 };
 /** Limit for the partitions in one fetch request. */
 const WANTS_PER_REQUEST_MAX = 1_000;
 /** Limit for the bytes in one fetch response. */
@@ -46,7 +50,7 @@ const UNDELIVERED_BYTES_MAX = 32 * 1024 * 1024;
 
 /** A consumer that waits for one partition. */
 export interface FetchWaiter {
-  readonly upTo: ReadEnd;
+  readonly upTo: ReadIsolation;
   /** Whether the consumer has stopped, and no longer needs the fetch response. */
   readonly isGone: () => boolean;
   /** Whether to call `fetched` also for an empty response. */
@@ -55,7 +59,7 @@ export interface FetchWaiter {
    * Passes a response to the consumer. Returns false if the consumer has no room, and has dropped
    * it.
    */
-  readonly fetched: (answer: Fetched) => boolean;
+  readonly fetched: (answer: LeaderFetchResult) => boolean;
   /** Called if the fetch request to the partition's leader has failed. */
   readonly failed: (error: ApiError) => void;
 }
@@ -69,13 +73,13 @@ interface Want {
 
 interface Delivery {
   readonly waiter: FetchWaiter;
-  readonly answer: Fetched;
+  readonly answer: LeaderFetchResult;
 }
 
 /** The queued and in-flight fetches to one leader at one isolation level. */
 interface Lane {
   readonly key: string;
-  readonly upTo: ReadEnd;
+  readonly upTo: ReadIsolation;
   readonly leader: BrokerId;
   /** The fetches that wait to be sent, keyed by all fields of their `FetchPosition`. */
   readonly queued: Map<string, Want>;
@@ -88,13 +92,13 @@ interface Lane {
   scheduled: boolean;
 }
 
-export interface LeaderFetchesDeps {
+export interface LeaderFetcherDeps {
   readonly timers: Timers;
-  readonly leaders: Leaders;
+  readonly leaders: PartitionLeaderCalls;
 }
 
-export class LeaderFetches {
-  readonly #deps: LeaderFetchesDeps;
+export class LeaderFetcher {
+  readonly #deps: LeaderFetcherDeps;
   readonly #lanes = new Map<string, Lane>();
   #deliveries: (Delivery | undefined)[] = [];
   #delivered = 0;
@@ -102,7 +106,7 @@ export class LeaderFetches {
   /** The bytes fetched from leaders. It is reset whenever all responses have been passed to their consumers. */
   #arrivedBytes = 0;
 
-  constructor(deps: LeaderFetchesDeps) {
+  constructor(deps: LeaderFetcherDeps) {
     this.#deps = deps;
   }
 
@@ -181,7 +185,11 @@ export class LeaderFetches {
     if (lane.queued.size > 0) this.#schedule(lane);
   }
 
-  #answered(lane: Lane, wants: ReadonlyMap<string, Want>, response: readonly Fetched[]): void {
+  #answered(
+    lane: Lane,
+    wants: ReadonlyMap<string, Want>,
+    response: readonly LeaderFetchResult[],
+  ): void {
     const told = new Set<Want>();
     for (const fetched of response) {
       const want = wants.get(nameOf(fetched.topicId, fetched.partition));
@@ -193,7 +201,7 @@ export class LeaderFetches {
       if (!told.has(want)) this.#requeue(lane, want.at, want.waiters);
   }
 
-  #settle(lane: Lane, { at, waiters }: Want, fetched: Fetched): void {
+  #settle(lane: Lane, { at, waiters }: Want, fetched: LeaderFetchResult): void {
     const isEmpty = fetched.kind === 'records' && fetched.batches.length === 0;
     this.#arrivedBytes += bytesOf(fetched);
     const waiting: FetchWaiter[] = [];
@@ -253,7 +261,7 @@ function takeWants(lane: Lane): Map<string, Want> {
   return wants;
 }
 
-const bytesOf = (answer: Fetched): number =>
+const bytesOf = (answer: LeaderFetchResult): number =>
   answer.kind === 'records' ? answer.batches.length : 0;
 
 const nameOf = (topicId: string, partition: number): string => `${topicId}/${partition}`;

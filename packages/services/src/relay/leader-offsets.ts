@@ -6,8 +6,8 @@ import { defined } from '@relevo/base/assert';
 import { messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Timers } from '@relevo/base/ports';
-import type { Leaders, OffsetAnswer, OffsetLookUp } from '@relevo/node/peers/leaders';
-import type { ReadEnd } from '@relevo/replicas/partition-io';
+import type { PartitionLeaderCalls, OffsetAnswer, OffsetLookUp } from '@relevo/node/peers/leaders';
+import type { ReadIsolation } from '@relevo/replicas/partition-io';
 
 /** Lookups made within this time are sent in one request, ms. */
 const GATHER_MS = 1;
@@ -27,7 +27,7 @@ interface Question {
  */
 interface Lane {
   readonly leader: BrokerId;
-  readonly upTo: ReadEnd;
+  readonly upTo: ReadIsolation;
   /**
    * The offset lookups that wait to be sent. Identical lookups share an entry. They never join a
    * request that is already in flight, because its answer could be out of date for them.
@@ -37,21 +37,21 @@ interface Lane {
   isScheduled: boolean;
 }
 
-export interface LeaderOffsetsDeps {
+export interface LeaderOffsetLookupsDeps {
   readonly timers: Timers;
-  readonly leaders: Leaders;
+  readonly leaders: PartitionLeaderCalls;
 }
 
-export class LeaderOffsets {
-  readonly #deps: LeaderOffsetsDeps;
+export class LeaderOffsetLookups {
+  readonly #deps: LeaderOffsetLookupsDeps;
   readonly #lanes = new Map<string, Lane>();
 
-  constructor(deps: LeaderOffsetsDeps) {
+  constructor(deps: LeaderOffsetLookupsDeps) {
     this.#deps = deps;
   }
 
   /** Asks a leader for an offset. If it does not answer, the result is LEADER_NOT_AVAILABLE. */
-  lookUp(leader: BrokerId, at: OffsetLookUp, upTo: ReadEnd): Promise<OffsetAnswer> {
+  lookUp(leader: BrokerId, at: OffsetLookUp, upTo: ReadIsolation): Promise<OffsetAnswer> {
     // Lookups by timestamp or epoch have their own queue. They may wait for the object store, and
     // must not hold up lookups of the earliest or latest offset.
     const name = `${leader} ${upTo} ${typeof (at.endOfEpoch ?? at.spec)}`;

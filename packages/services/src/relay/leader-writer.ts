@@ -13,15 +13,23 @@ import type { Clock, Crc32c, Random, Timers } from '@relevo/base/ports';
 import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import { sleep } from '@relevo/base/sleep';
 import { PartitionProducer } from '@relevo/client-core/partition-producer';
-import type { BatchNumbers, LeaderAnswer, Pending } from '@relevo/client-core/partition-producer';
+import type {
+  BatchProducerFields,
+  ProduceResult,
+  UnsettledBatch,
+} from '@relevo/client-core/partition-producer';
 import type { ClusterImage } from '@relevo/controller/image';
-import type { AppendAnswer, Appended, Leaders } from '@relevo/node/peers/leaders';
-import { tokensOf } from '@relevo/record/receipt-token';
+import type {
+  AppendAnswer,
+  LeaderAppendResult,
+  PartitionLeaderCalls,
+} from '@relevo/node/peers/leaders';
+import { receiptTokensOf } from '@relevo/record/receipt-token';
 import { buildBatch } from './plain-jobs.ts';
-import type { Job } from './plain-jobs.ts';
+import type { PartitionWrite } from './plain-jobs.ts';
 
 /** The timeout of one attempt to append a batch. After it, the batch is resent to whichever broker leads then. */
-export const ATTEMPT_MS = 3_000;
+export const APPEND_ATTEMPT_TIMEOUT_MS = 3_000;
 
 export interface LeaderWriterDeps {
   readonly clock: Clock;
@@ -29,12 +37,12 @@ export interface LeaderWriterDeps {
   readonly random: Random;
   readonly crc32c: Crc32c;
   readonly image: () => ClusterImage;
-  readonly leaders: Pick<Leaders, 'append'>;
+  readonly leaders: Pick<PartitionLeaderCalls, 'append'>;
   /** Whether this broker is cut off from the cluster, and has probably been fenced. Default: always false. */
   readonly isIsolated?: () => boolean;
 }
 
-export interface WriterOptions {
+export interface LeaderWriterOptions {
   readonly topicId: Uuid;
   readonly topic: string;
   readonly partition: number;
@@ -44,18 +52,18 @@ export interface WriterOptions {
    * Returns the producer id, epoch and sequence for the first batch. Returns undefined if the
    * producer id is so new that this broker's metadata does not show it as allocated yet.
    */
-  readonly firstNumbers: () => Promise<BatchNumbers> | BatchNumbers | undefined;
+  readonly firstNumbers: () => Promise<BatchProducerFields> | BatchProducerFields | undefined;
 }
 
 /** The records that one send request adds to a batch, with the callbacks for their outcome. */
-export type Part = Pick<Job, 'call' | 'records' | 'resolve' | 'reject'>;
+export type BatchContribution = Pick<PartitionWrite, 'call' | 'records' | 'resolve' | 'reject'>;
 
 interface PlainBatch {
-  readonly parts: readonly Part[];
+  readonly parts: readonly BatchContribution[];
   readonly recordCount: number;
 }
 
-type PendingBatch = Pending<PlainBatch, LeaderAnswer>;
+type PendingBatch = UnsettledBatch<PlainBatch, ProduceResult>;
 
 /** Why an attempt to write a batch has failed and must be retried. */
 type Reason = Pick<ApiError, 'code' | 'message'>;
@@ -78,11 +86,11 @@ const ISOLATED: Reason = {
 };
 
 export class LeaderWriter {
-  readonly #options: WriterOptions;
+  readonly #options: LeaderWriterOptions;
   readonly #deps: LeaderWriterDeps;
-  readonly #producer: PartitionProducer<PlainBatch, LeaderAnswer>;
+  readonly #producer: PartitionProducer<PlainBatch, ProduceResult>;
 
-  constructor(options: WriterOptions, deps: LeaderWriterDeps) {
+  constructor(options: LeaderWriterOptions, deps: LeaderWriterDeps) {
     this.#options = options;
     this.#deps = deps;
     this.#producer = new PartitionProducer({ maxInFlight: 1, canRestart: !options.isNumbered });
@@ -92,7 +100,7 @@ export class LeaderWriter {
    * Writes the records of one or more send requests as one batch. When this resolves, each part's
    * `resolve` or `reject` has been called.
    */
-  async write(parts: readonly Part[]): Promise<void> {
+  async write(parts: readonly BatchContribution[]): Promise<void> {
     const { clock, random, timers } = this.#deps;
     const isInDoubt = parts[0]?.call.isInDoubt === true;
     let pending = this.#producer.add(batchOf(parts), isInDoubt);
@@ -101,12 +109,12 @@ export class LeaderWriter {
     try {
       for (let attempt = 0; ; attempt++) {
         const nowMs = clock.monotonicMs();
-        if (nowMs - beganMs >= ATTEMPT_MS && this.#deps.isIsolated?.() === true)
+        if (nowMs - beganMs >= APPEND_ATTEMPT_TIMEOUT_MS && this.#deps.isIsolated?.() === true)
           throw this.#gaveUp(pending, ISOLATED);
-        pending = this.#withoutLate(pending, nowMs, last);
+        pending = this.#rejectTimedOut(pending, nowMs, last);
         const endsMs = pending.batch.parts.map(({ call }) => call.endMs);
         const leftMs = Math.min(...endsMs.filter((endMs) => endMs > nowMs)) - nowMs;
-        const failure = await this.#try(pending, leftMs);
+        const failure = await this.#sendOnce(pending, leftMs);
         if (failure === undefined) return;
         last = failure;
         const waitMs = Math.min(leftMs, backoffMs(FAILOVER_RETRY, attempt, random));
@@ -142,7 +150,7 @@ export class LeaderWriter {
    * Rejects the write calls in `pending` that have timed out, and returns the batch to send for the
    * remaining calls. Throws if all have timed out.
    */
-  #withoutLate(pending: PendingBatch, nowMs: number, last: Reason): PendingBatch {
+  #rejectTimedOut(pending: PendingBatch, nowMs: number, last: Reason): PendingBatch {
     const { parts } = pending.batch;
     const inTime = parts.filter(({ call }) => call.endMs > nowMs);
     if (inTime.length === parts.length) return pending;
@@ -159,21 +167,21 @@ export class LeaderWriter {
   }
 
   /** Sends the batch once. Returns undefined on success, or the reason to retry. Throws on a permanent failure. */
-  async #try(pending: PendingBatch, leftMs: number): Promise<Reason | undefined> {
+  async #sendOnce(pending: PendingBatch, leftMs: number): Promise<Reason | undefined> {
     const producer = this.#producer;
     const leader = this.#leader();
     if (leader === NO_BROKER) return NO_LEADER;
     if (producer.needsIdentity) {
       const first = await this.#options.firstNumbers();
       if (first === undefined) return NOT_ISSUED;
-      producer.identify(first, first.baseSequence);
+      producer.setProducerId(first, first.baseSequence);
     }
     const attempt = producer.send();
     let answer: AppendAnswer;
     try {
       answer = await this.#ask(leader, pending.batch, attempt.numbers, leftMs);
     } catch (error) {
-      producer.broken(attempt);
+      producer.requeueAfterDisconnect(attempt);
       return { code: 'REQUEST_TIMED_OUT', message: messageOf(error) };
     }
     const [decision] = producer.answered(attempt, {
@@ -195,7 +203,11 @@ export class LeaderWriter {
    * If a client asked for them, returns a token per record, with which it can verify later that the
    * record is stored.
    */
-  #tokens(parts: readonly Part[], numbers: BatchNumbers | undefined, answer: Appended): string[] {
+  #tokens(
+    parts: readonly BatchContribution[],
+    numbers: BatchProducerFields | undefined,
+    answer: LeaderAppendResult,
+  ): string[] {
     if (!parts.some(({ call }) => call.receiptTokens === true)) return [];
     const { crc32c } = this.#deps;
     let records = parts.flatMap((part) => part.records);
@@ -206,18 +218,18 @@ export class LeaderWriter {
       records = records.map((record) => ({ ...record, timestampMs }));
     }
     const bytes = buildBatch([{ records }], numbers, crc32c);
-    return tokensOf({ ...this.#options, bytes }, answer, crc32c);
+    return receiptTokensOf({ ...this.#options, bytes }, answer, crc32c);
   }
 
   #ask(
     leader: BrokerId,
     { parts }: PlainBatch,
-    numbers: BatchNumbers | undefined,
+    numbers: BatchProducerFields | undefined,
     leftMs: number,
   ): Promise<AppendAnswer> {
     const { timers, leaders, crc32c } = this.#deps;
     const { topicId, partition } = this.#options;
-    const timeoutMs = Math.max(1, Math.floor(Math.min(leftMs, ATTEMPT_MS)));
+    const timeoutMs = Math.max(1, Math.floor(Math.min(leftMs, APPEND_ATTEMPT_TIMEOUT_MS)));
     const { acks = -1, fence, invalid } = parts[0]?.call ?? {};
     // Build a new buffer for each attempt. If this broker is the leader, its log keeps the buffer
     // that it is given, so the buffer cannot be reused.
@@ -255,12 +267,16 @@ export class LeaderWriter {
   }
 }
 
-const batchOf = (parts: readonly Part[]): PlainBatch => ({
+const batchOf = (parts: readonly BatchContribution[]): PlainBatch => ({
   parts,
   recordCount: parts.reduce((sum, { records }) => sum + records.length, 0),
 });
 
-function settle(parts: readonly Part[], answer: Appended, all: readonly string[]): void {
+function settle(
+  parts: readonly BatchContribution[],
+  answer: LeaderAppendResult,
+  all: readonly string[],
+): void {
   let at = 0;
   for (const { call, records, resolve } of parts) {
     const tokens = call.receiptTokens === true ? all.slice(at, at + records.length) : undefined;

@@ -11,11 +11,11 @@ import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
 import type { LiveTopic } from '@relevo/controller/image';
 import { isProducerIdIssued } from '@relevo/controller/cluster/producer-id-commands';
 import { PRODUCER_EPOCH_MAX } from '@relevo/client-core/partition-producer';
-import type { BatchNumbers } from '@relevo/client-core/partition-producer';
+import type { BatchProducerFields } from '@relevo/client-core/partition-producer';
 import { SEQUENCE_MAX } from '@relevo/record/batch-header';
 import { LeaderWriter } from './leader-writer.ts';
-import type { LeaderWriterDeps, Part } from './leader-writer.ts';
-import type { Written } from './plain-jobs.ts';
+import type { LeaderWriterDeps, BatchContribution } from './leader-writer.ts';
+import type { PartitionWriteResult } from './plain-jobs.ts';
 import type { SendRequest } from './records.ts';
 
 /**
@@ -25,7 +25,7 @@ import type { SendRequest } from './records.ts';
 const ISSUED_LAG_MS = 2_000;
 
 /** The producer id, epoch, sequence and partition that a client has set for a send. */
-export interface CallNumbers extends BatchNumbers {
+export interface ClientSequence extends BatchProducerFields {
   readonly partition: number;
 }
 
@@ -33,7 +33,7 @@ export interface CallNumbers extends BatchNumbers {
  * Returns the producer id, epoch, sequence and partition of a send, or undefined if the client has
  * set none. Throws an ApiError if some are missing or invalid.
  */
-export function numbersOf(request: SendRequest, acks: number): CallNumbers | undefined {
+export function clientSequenceOf(request: SendRequest, acks: number): ClientSequence | undefined {
   // Clients that set every field send -1 for "none".
   const { producerId: id = -1, producerEpoch: epoch = -1, partition = -1, sequence = -1 } = request;
   const numbers = { producer_id: id, producer_epoch: epoch, partition, sequence };
@@ -89,7 +89,7 @@ function checkRecords({ records }: SendRequest, partition: number): void {
   );
 }
 
-export class NumberedSends {
+export class SequencedSends {
   readonly #deps: LeaderWriterDeps;
   /**
    * For each partition and producer, a promise that resolves when its last queued send is done. The
@@ -104,9 +104,9 @@ export class NumberedSends {
   /** Writes one batch with the client's sequence number. An error's message says if the batch may have been written. */
   async write(
     topic: LiveTopic,
-    numbers: CallNumbers,
-    part: Pick<Part, 'call' | 'records'>,
-  ): Promise<Written> {
+    numbers: ClientSequence,
+    part: Pick<BatchContribution, 'call' | 'records'>,
+  ): Promise<PartitionWriteResult> {
     const key = `${topic.id}/${numbers.partition}/${numbers.producerId}`;
     const before = this.#turns.get(key);
     let done = (): void => undefined;
@@ -119,7 +119,7 @@ export class NumberedSends {
         const message = 'earlier calls of the same producer were not finished';
         throw writer.timedOut({ code: 'REQUEST_TIMED_OUT', message });
       }
-      return await new Promise<Written>((resolve, reject) => {
+      return await new Promise<PartitionWriteResult>((resolve, reject) => {
         void writer.write([{ ...part, resolve, reject }]);
       });
     } finally {
@@ -132,11 +132,11 @@ export class NumberedSends {
     }
   }
 
-  #writer({ id: topicId, name: topic }: LiveTopic, numbers: CallNumbers): LeaderWriter {
+  #writer({ id: topicId, name: topic }: LiveTopic, numbers: ClientSequence): LeaderWriter {
     const { clock, image } = this.#deps;
     const { partition, producerId: id } = numbers;
     const startMs = clock.monotonicMs();
-    const firstNumbers = (): BatchNumbers | undefined => {
+    const firstNumbers = (): BatchProducerFields | undefined => {
       if (isProducerIdIssued(image(), id)) return numbers;
       if (id > 0 && clock.monotonicMs() - startMs < ISSUED_LAG_MS) return undefined;
       throw new ApiError(

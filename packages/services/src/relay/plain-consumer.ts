@@ -16,18 +16,18 @@ import { isRewound } from '@relevo/controller/mirrors/rewinds';
 import { checkNameLength } from '@relevo/controller/topics/topic-names';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import type { FetchedBatches, OffsetLookUp } from '@relevo/node/peers/leaders';
-import type { Access } from '../core/access.ts';
+import type { AccessControl } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
 import type { FetchBudget } from '../core/fetch-budget.ts';
-import type { Reservation } from '../core/memory-pool.ts';
+import type { MemoryReservation } from '../core/memory-pool.ts';
 import { checkCount } from '../core/request-limits.ts';
-import { inMessages, sizeOf } from './consumed-messages.ts';
+import { splitIntoMessages, maxEncodedSize } from './consumed-messages.ts';
 import type { BatchDecoder, DecodedBatch } from './decoded-batches.ts';
-import { expectedBytes } from './decoded-batches.ts';
-import type { LeaderFetches } from './leader-fetches.ts';
-import type { LeaderOffsets } from './leader-offsets.ts';
-import { ReadAhead } from './read-ahead.ts';
-import { LogTruncated, ReadError } from './records.ts';
+import { estimateDecodedBytes } from './decoded-batches.ts';
+import type { LeaderFetcher } from './leader-fetches.ts';
+import type { LeaderOffsetLookups } from './leader-offsets.ts';
+import { ReadAheadBuffer } from './read-ahead.ts';
+import { LogTruncatedError, ReadError } from './records.ts';
 import type { ConsumeRequest, NextOffset, RecordSink } from './records.ts';
 
 const PARTITION_BYTES = 256 * 1024;
@@ -49,7 +49,7 @@ const DECODED_BYTES_MIN = 900 * 1024;
  */
 const QUEUED_BYTES_MAX = 2 * 1024 * 1024;
 /** How long fetches of a partition may keep failing before the consumer ends with an error. */
-export const UNREADABLE_MAX_MS = 10_000;
+export const FETCH_FAILURE_TIMEOUT_MS = 10_000;
 /** How many times a batch that was corrupted in transit is fetched again before the consumer fails. */
 const REFETCHES_MAX = 5;
 const DEFAULTS = {
@@ -61,15 +61,15 @@ const DEFAULTS = {
   stopAtEnd: false,
 } as const;
 
-export interface PlainConsumerDeps {
+export interface RelayConsumerDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly random: Random;
-  readonly access: Access;
+  readonly access: AccessControl;
   readonly fetchBudget: FetchBudget;
   readonly decoder: BatchDecoder;
-  readonly fetches: LeaderFetches;
-  readonly offsets: LeaderOffsets;
+  readonly fetches: LeaderFetcher;
+  readonly offsets: LeaderOffsetLookups;
   readonly image: () => ClusterImage;
 }
 
@@ -98,14 +98,14 @@ interface Position {
   unsentBytes: number;
 }
 
-export class PlainConsumer {
-  readonly #deps: PlainConsumerDeps;
+export class RelayConsumer {
+  readonly #deps: RelayConsumerDeps;
   readonly #caller: Caller;
   readonly #request: Required<ConsumeRequest>;
   readonly #sink: RecordSink;
   readonly #topic: LiveTopic;
   readonly #positions: readonly Position[];
-  readonly #reads = new Set<ReadAhead>();
+  readonly #reads = new Set<ReadAheadBuffer>();
   /** The bytes of the fetch responses that wait to be decoded. */
   #queuedBytes = 0;
   /**
@@ -128,7 +128,7 @@ export class PlainConsumer {
   #receiving: Promise<void> = Promise.resolve();
 
   /** Throws an ApiError if the topic or a partition does not exist. */
-  constructor(deps: PlainConsumerDeps, caller: Caller, given: ConsumeRequest, sink: RecordSink) {
+  constructor(deps: RelayConsumerDeps, caller: Caller, given: ConsumeRequest, sink: RecordSink) {
     const request = { ...DEFAULTS, ...given };
     const { from } = request;
     this.#deps = deps;
@@ -207,7 +207,7 @@ export class PlainConsumer {
       if (position.busy || this.#isAtEnd(position)) continue;
       const leader = this.#leaderOf(position.partition);
       if (leader === NO_BROKER) {
-        this.#later([position], this.#whyNotLed(position));
+        this.#retryLater([position], this.#whyNotLed(position));
         continue;
       }
       const others = byLeader.get(leader);
@@ -237,7 +237,7 @@ export class PlainConsumer {
       else void this.#fetch(leader, position);
     }
     for (const position of unknown) {
-      this.#later([position], refused.get(position.partition) ?? this.#whyNotLed(position));
+      this.#retryLater([position], refused.get(position.partition) ?? this.#whyNotLed(position));
     }
     this.#fetchMore();
   }
@@ -264,7 +264,7 @@ export class PlainConsumer {
   #failedWith(error: unknown, positions: readonly Position[]): void {
     if (this.#ended) return;
     const failure = asApiError(error);
-    if (failure.retriable || error instanceof Refetch) this.#later(positions, failure);
+    if (failure.retriable || error instanceof RefetchError) this.#retryLater(positions, failure);
     else this.#end(failure);
   }
 
@@ -316,7 +316,7 @@ export class PlainConsumer {
   /** Fetches the next records of one partition from its leader, and passes them to the client. */
   async #fetch(leader: BrokerId, position: Position): Promise<void> {
     const { clock, fetchBudget } = this.#deps;
-    const read = new ReadAhead(fetchBudget, () => this.#sentCount);
+    const read = new ReadAheadBuffer(fetchBudget, () => this.#sentCount);
     this.#reads.add(read);
     if (position.unsentBytes > 0) await this.#untilFetchable(read, position.unsentBytes);
     if (this.#ended) return;
@@ -380,14 +380,14 @@ export class PlainConsumer {
     });
   }
 
-  async #untilFetchable(read: ReadAhead, bytes: number): Promise<void> {
+  async #untilFetchable(read: ReadAheadBuffer, bytes: number): Promise<void> {
     do {
       read.fetched.release();
       await this.#whileBlocked();
     } while (!this.#ended && (await read.fetched.wait(bytes, Infinity)) && this.#blocked);
   }
 
-  #stall(read: ReadAhead): void {
+  #stall(read: ReadAheadBuffer): void {
     read.stalled(() => {
       this.#decodedBytes = DECODED_BYTES_MIN;
       this.#sink.reclaim?.();
@@ -398,11 +398,12 @@ export class PlainConsumer {
    * Decodes a fetch response into `read.messages`, and advances the consumer's offset. Returns
    * undefined if the response was discarded meanwhile to free memory.
    */
-  async #decode(position: Position, read: ReadAhead): Promise<Decoded | undefined> {
+  async #decode(position: Position, read: ReadAheadBuffer): Promise<Decoded | undefined> {
     await this.#whileBlocked();
     const fetched = read.answer;
     if (!this.#deps.fetchBudget.decoded.isTight) this.#decodedBytes = Infinity;
-    if (fetched?.kind === 'records') await read.decoded.wait(expectedBytes(fetched), Infinity);
+    if (fetched?.kind === 'records')
+      await read.decoded.wait(estimateDecodedBytes(fetched), Infinity);
     if (fetched === undefined || this.#ended) return undefined;
     // Check the ACLs now that the records have arrived. On an idle partition, the fetch may have
     // waited for hours, and the client may have lost access since.
@@ -410,7 +411,7 @@ export class PlainConsumer {
     const name = partitionName(this.#topic.name, position.partition);
     if (fetched.kind === 'refused') throw new ApiError(fetched.code, fetched.message || name);
     if (fetched.kind === 'diverging') {
-      throw new LogTruncated(name, Math.min(fetched.endOffset, position.offset ?? 0));
+      throw new LogTruncatedError(name, Math.min(fetched.endOffset, position.offset ?? 0));
     }
     position.failures = 0;
     position.failsSinceMs = undefined;
@@ -420,12 +421,12 @@ export class PlainConsumer {
     const { maxRecords } = this.#request;
     const left = maxRecords === 0 ? records.length : Math.max(0, maxRecords - this.#sentCount);
     const some = left < records.length ? records.slice(0, left) : records;
-    const { messages, tooLarge } = inMessages(some, name);
+    const { messages, tooLarge } = splitIntoMessages(some, name);
     read.messages = [...messages];
     return { damage, tooLarge };
   }
 
-  async #receive(position: Position, read: ReadAhead): Promise<void> {
+  async #receive(position: Position, read: ReadAheadBuffer): Promise<void> {
     const before = position.offset ?? 0;
     const decoded = await this.#decode(position, read);
     if (decoded === undefined) return;
@@ -452,7 +453,7 @@ export class PlainConsumer {
     // leader, and fetch the batch again.
     position.mustReportDamage = true;
     position.failures = position.refetches++;
-    throw new Refetch('CORRUPT_MESSAGE', damage.error.message);
+    throw new RefetchError('CORRUPT_MESSAGE', damage.error.message);
   }
 
   /**
@@ -460,7 +461,7 @@ export class PlainConsumer {
    * meanwhile to free memory, it rewinds the consumer's offset to the first of them, and returns
    * false.
    */
-  async #send(position: Position, read: ReadAhead): Promise<boolean> {
+  async #send(position: Position, read: ReadAheadBuffer): Promise<boolean> {
     while (read.messages.length > 0 && !this.#ended) {
       const bytes = nextBytes(read);
       if (!read.response.trySet(bytes)) await read.response.wait(bytes, Infinity);
@@ -476,7 +477,7 @@ export class PlainConsumer {
   }
 
   /** Sends the next chunk of records to the client. Returns the offset after it, or undefined if none remain. */
-  #sendNext(read: ReadAhead): NextOffset | undefined {
+  #sendNext(read: ReadAheadBuffer): NextOffset | undefined {
     const message = read.messages.shift() ?? [];
     const last = message.at(-1);
     if (last === undefined) return undefined;
@@ -501,7 +502,7 @@ export class PlainConsumer {
     position: Position,
     fetched: FetchedBatches,
     into: ConsumedRecord[],
-    reservation: Reservation,
+    reservation: MemoryReservation,
   ): Promise<Damage | undefined> {
     const { batches, damage, afterDamage, memoryBytes } = await this.#deps.decoder.decode(
       fetched,
@@ -544,7 +545,7 @@ export class PlainConsumer {
   }
 
   /** Tries these partitions again after a delay. */
-  #later(positions: readonly Position[], why: ApiError): void {
+  #retryLater(positions: readonly Position[], why: ApiError): void {
     const attempt = Math.max(0, ...positions.map(({ failures }) => failures));
     const nowMs = this.#deps.clock.monotonicMs();
     for (const position of positions) {
@@ -561,7 +562,7 @@ export class PlainConsumer {
       return;
     }
     const stuck = positions.find(
-      ({ failsSinceMs }) => nowMs - (failsSinceMs ?? nowMs) >= UNREADABLE_MAX_MS,
+      ({ failsSinceMs }) => nowMs - (failsSinceMs ?? nowMs) >= FETCH_FAILURE_TIMEOUT_MS,
     );
     if (stuck !== undefined) {
       this.#end(unreadable(partitionName(this.#topic.name, stuck.partition), why));
@@ -625,8 +626,8 @@ interface Decoded {
   readonly tooLarge: ReadError | undefined;
 }
 
-const nextBytes = ({ messages: [next = []] }: ReadAhead): number =>
-  next.reduce((sum, record) => sum + sizeOf(record), 0);
+const nextBytes = ({ messages: [next = []] }: ReadAheadBuffer): number =>
+  next.reduce((sum, record) => sum + maxEncodedSize(record), 0);
 
 /** The error for a corrupt batch. `onTheWay` is true if it may have been corrupted in transit from the leader. */
 interface Damage {
@@ -635,13 +636,13 @@ interface Damage {
 }
 
 /** An error after which the partition is fetched again, although its code is not retriable. */
-class Refetch extends ApiError {}
+class RefetchError extends ApiError {}
 
 const unreadable = (name: string, why: ApiError): ReadError =>
   new ReadError(
     'unavailable',
     why.code,
-    `${name} could not be read for ${UNREADABLE_MAX_MS / 1000} s: ${why.message}. Continue after the last ` +
+    `${name} could not be read for ${FETCH_FAILURE_TIMEOUT_MS / 1000} s: ${why.message}. Continue after the last ` +
       'record that you received, or read only the other partitions',
   );
 

@@ -1,10 +1,10 @@
 /** Splits the records that a client sends to one partition into batches within the topic's size limit. */
 import { ApiError } from '@relevo/base/errors';
 import type { Crc32c } from '@relevo/base/ports';
-import type { BatchNumbers } from '@relevo/client-core/partition-producer';
+import type { BatchProducerFields } from '@relevo/client-core/partition-producer';
 import type { SizeLimit } from '@relevo/controller/cluster/size-limits';
 import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
-import type { Appended, Fence } from '@relevo/node/peers/leaders';
+import type { LeaderAppendResult, WriterFence } from '@relevo/node/peers/leaders';
 import { BatchBuilder, type HeaderInput } from '@relevo/record/batch-builder';
 import { BATCH_OVERHEAD, TIMESTAMP_MAX_MS, TIMESTAMP_MIN_MS } from '@relevo/record/batch-header';
 import { whyBadDeliverAt } from '@relevo/record/deliver-at';
@@ -20,7 +20,7 @@ const NOT_FIRST_BYTES = 12;
 /** A builder that is only used to compute the sizes of records. */
 const MEASURE = new BatchBuilder();
 
-export interface JobRecord {
+export interface MeasuredRecord {
   /** The record's index in its send request. */
   readonly index: number;
   readonly key: Uint8Array | null;
@@ -31,8 +31,8 @@ export interface JobRecord {
   readonly bytes: number;
 }
 
-/** The options of one send request, which all its parts (`Job`) share. */
-export interface Call {
+/** The options of one send request, which all its parts (`PartitionWrite`) share. */
+export interface SendCallOptions {
   readonly acks: number;
   readonly endMs: number;
   /**
@@ -44,7 +44,7 @@ export interface Call {
    * The id and epoch of each client whose records these are, so that the leader can refuse records
    * from a replaced MQTT connection. Set it only if this request gets a batch of its own.
    */
-  readonly fence?: Fence | undefined;
+  readonly fence?: WriterFence | undefined;
   /**
    * The error message, if the records have failed schema validation. Set it only if the client
    * chose the sequence numbers. The request may then be a retry of a batch that was accepted
@@ -57,22 +57,22 @@ export interface Call {
 }
 
 /** The leader's answer to an append, for the records that one send request has in the batch. */
-export interface Written extends Appended {
+export interface PartitionWriteResult extends LeaderAppendResult {
   /** If requested, a token for each record, with which the client can later verify that it is still stored. */
   readonly tokens: readonly string[] | undefined;
 }
 
 /** The records of one send request that go to one partition, in a single batch. */
-export interface Job {
-  readonly call: Call;
-  readonly records: readonly JobRecord[];
+export interface PartitionWrite {
+  readonly call: SendCallOptions;
+  readonly records: readonly MeasuredRecord[];
   readonly bytes: number;
   /** `max.message.bytes` of the topic. */
   readonly batchBytesMax: number;
   /** The state of this write. `withdrawn` means that it was cancelled while queued, as after a timeout. */
   state: 'queued' | 'underWay' | 'withdrawn';
   /** Reports that `records` are written. `baseOffset` is the offset of the first of them. */
-  readonly resolve: (response: Written) => void;
+  readonly resolve: (response: PartitionWriteResult) => void;
   readonly reject: (error: unknown) => void;
 }
 
@@ -85,12 +85,12 @@ export interface BatchLimit extends SizeLimit {
 }
 
 /** Validates and measures a record. Throws an ApiError if it is invalid, or fits into no batch. */
-export function jobRecord(
+export function measureRecord(
   record: PlainRecord,
   index: number,
   wallMs: number,
   limit: BatchLimit,
-): JobRecord {
+): MeasuredRecord {
   const timestampMs = record.timestampMs ?? wallMs;
   if (!(timestampMs >= TIMESTAMP_MIN_MS && timestampMs <= TIMESTAMP_MAX_MS)) {
     const message = `record ${index} of the call: timestamp_ms is ${timestampMs}: use ms since 1970, from ${TIMESTAMP_MIN_MS} to ${TIMESTAMP_MAX_MS}`;
@@ -122,12 +122,12 @@ export function jobRecord(
 }
 
 /** Splits the records, in order, into runs that each fit into a batch of `maxBytes`. */
-export function runsOf(
-  records: readonly JobRecord[],
+export function splitByBatchSize(
+  records: readonly MeasuredRecord[],
   maxBytes: number,
-): { readonly records: readonly JobRecord[]; readonly bytes: number }[] {
-  const runs: { records: JobRecord[]; bytes: number }[] = [];
-  let run: { records: JobRecord[]; bytes: number } | undefined;
+): { readonly records: readonly MeasuredRecord[]; readonly bytes: number }[] {
+  const runs: { records: MeasuredRecord[]; bytes: number }[] = [];
+  let run: { records: MeasuredRecord[]; bytes: number } | undefined;
   for (const record of records) {
     if (run === undefined || BATCH_OVERHEAD + run.bytes + record.bytes > maxBytes) {
       run = { records: [], bytes: 0 };
@@ -140,8 +140,8 @@ export function runsOf(
 }
 
 /** Dequeues the writes for the next batch: the first, and those after it that fit and have the same `acks`. */
-export function takeJobs(queue: Job[]): Job[] {
-  const taken: Job[] = [];
+export function takeWritesForBatch(queue: PartitionWrite[]): PartitionWrite[] {
+  const taken: PartitionWrite[] = [];
   let bytes = BATCH_OVERHEAD;
   for (const job of queue) {
     const fits = bytes + job.bytes <= Math.min(BATCH_BYTES, job.batchBytesMax);
@@ -154,8 +154,8 @@ export function takeJobs(queue: Job[]): Job[] {
 }
 
 export function buildBatch(
-  jobs: readonly Pick<Job, 'records'>[],
-  numbers: BatchNumbers | undefined,
+  jobs: readonly Pick<PartitionWrite, 'records'>[],
+  numbers: BatchProducerFields | undefined,
   crc32c: Crc32c,
 ): Uint8Array {
   const records = jobs.flatMap((job) => job.records);
@@ -164,7 +164,7 @@ export function buildBatch(
 
 /** Builds a batch for each job. They share one buffer, because a buffer costs more than a small batch. */
 export function buildBatches(
-  jobs: readonly (Pick<Job, 'records'> & { readonly numbers: BatchNumbers })[],
+  jobs: readonly (Pick<PartitionWrite, 'records'> & { readonly numbers: BatchProducerFields })[],
   crc32c: Crc32c,
 ): Uint8Array[] {
   const shared = new Uint8Array(jobs.reduce((sum, { records }) => sum + capacityOf(records), 0));
@@ -180,10 +180,10 @@ export function buildBatches(
  * The size of the buffer for a batch. It is tight: if this broker is the leader, it keeps a
  * reference to the batch, which keeps the unused part of the buffer in memory too.
  */
-const capacityOf = (records: readonly JobRecord[]): number =>
+const capacityOf = (records: readonly MeasuredRecord[]): number =>
   records.reduce((sum, { bytes }) => sum + bytes, 2 * BATCH_OVERHEAD);
 
-function filled(builder: BatchBuilder, records: readonly JobRecord[]): BatchBuilder {
+function filled(builder: BatchBuilder, records: readonly MeasuredRecord[]): BatchBuilder {
   for (const { key, value, headers, timestampMs } of records) {
     builder.append(key, value, headers, timestampMs);
   }

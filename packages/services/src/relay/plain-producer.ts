@@ -7,7 +7,7 @@
 import { ApiError } from '@relevo/base/errors';
 import { producerEpoch, producerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import type { BatchNumbers } from '@relevo/client-core/partition-producer';
+import type { BatchProducerFields } from '@relevo/client-core/partition-producer';
 import { JOB_NAMES_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
 import type { LiveTopic } from '@relevo/controller/image';
 import { batchLimit } from '@relevo/controller/cluster/size-limits';
@@ -15,45 +15,45 @@ import type { SizeLimit } from '@relevo/controller/cluster/size-limits';
 import { topicSettings } from '@relevo/controller/settings/topic-config';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import { checkNameLength } from '@relevo/controller/topics/topic-names';
-import type { Leaders } from '@relevo/node/peers/leaders';
+import type { PartitionLeaderCalls } from '@relevo/node/peers/leaders';
 import type { AppendRun, RunAnswer } from '@relevo/node/peers/keyed-send-calls';
-import type { NewProducer } from '../core/producer-ids.ts';
-import { sendRun } from './append-runs.ts';
-import type { Chain, NumberedBatch, RunEntry } from './append-runs.ts';
-import { Gatherer } from './gatherer.ts';
+import type { ProducerIdAndEpoch } from '../core/producer-ids.ts';
+import { sendAppendRun } from './append-runs.ts';
+import type { OrderedBatchChain, NumberedBatch, AppendRunEntry } from './append-runs.ts';
+import { TurnBatcher } from './gatherer.ts';
 import { LeaderWriter } from './leader-writer.ts';
 import type { LeaderWriterDeps } from './leader-writer.ts';
-import { NumberedSends, numbersOf } from './numbered-sends.ts';
-import type { CallNumbers } from './numbered-sends.ts';
-import type { Call, Job, Written } from './plain-jobs.ts';
-import { Held, JobQueue, assertRoomInAll } from './plain-queue.ts';
-import { portionsOf, receiptsOf } from './portions.ts';
-import type { Layout, Portion } from './portions.ts';
+import { SequencedSends, clientSequenceOf } from './numbered-sends.ts';
+import type { ClientSequence } from './numbered-sends.ts';
+import type { SendCallOptions, PartitionWrite, PartitionWriteResult } from './plain-jobs.ts';
+import { PendingByteCounter, PartitionWriteQueue, assertBrokerHasRoom } from './plain-queue.ts';
+import { splitIntoBatches, receiptsOf } from './portions.ts';
+import type { BatchLayout, BatchPortion } from './portions.ts';
 import type { PlainRecord, Receipt, SendRequest } from './records.ts';
-import { refusalByRules } from './topic-rules.ts';
+import { topicRuleViolation } from './topic-rules.ts';
 import type { Caller } from '../core/caller.ts';
-import type { PayloadChecks } from '../schemas/payload-checks.ts';
+import type { RecordSchemaValidator } from '../schemas/payload-checks.ts';
 
 export const SEND_TIMEOUT_DEFAULT_MS = 30_000;
 export const SEND_TIMEOUT_MAX_MS = 300_000;
 /** The most records that one send request may contain. */
 export const SEND_RECORDS_MAX = 10_000;
 
-export interface PlainProducerDeps extends LeaderWriterDeps {
-  readonly leaders: Leaders;
+export interface RelayProducerDeps extends LeaderWriterDeps {
+  readonly leaders: PartitionLeaderCalls;
   /** Default: none, so that no batch joins a run. */
   readonly appendRun?: AppendRun;
   /** Resolves when this broker's metadata is up to date. See `MetadataFreshness.untilCurrent`. */
   readonly untilCurrent: () => Promise<void>;
   /** Cluster defaults for settings that a topic does not have. */
   readonly topicDefaults: TopicSettings;
-  readonly payloadChecks: PayloadChecks;
-  readonly newProducer: () => Promise<NewProducer>;
+  readonly payloadChecks: RecordSchemaValidator;
+  readonly newProducer: () => Promise<ProducerIdAndEpoch>;
 }
 
 interface Enqueued {
-  readonly portion: Portion;
-  readonly response: Promise<Written>;
+  readonly portion: BatchPortion;
+  readonly response: Promise<PartitionWriteResult>;
   /**
    * Removes the batch from its partition's queue and rejects `response`. Does nothing if the batch
    * was already sent.
@@ -64,23 +64,23 @@ interface Enqueued {
 interface Lane {
   readonly key: string;
   readonly topicId: Uuid;
-  readonly queue: JobQueue;
+  readonly queue: PartitionWriteQueue;
   readonly writer: LeaderWriter;
   busy: boolean;
   /** The run that this turn's keyed sends join. */
-  run?: Gatherer<RunEntry>;
+  run?: TurnBatcher<AppendRunEntry>;
 }
 
-export class PlainProducer {
-  readonly #deps: PlainProducerDeps;
+export class RelayProducer {
+  readonly #deps: RelayProducerDeps;
   readonly #lanes = new Map<string, Lane>();
-  readonly #held = new Held();
-  readonly #numbered: NumberedSends;
+  readonly #pendingBytes = new PendingByteCounter();
+  readonly #sequenced: SequencedSends;
   #turn = 0;
 
-  constructor(deps: PlainProducerDeps) {
+  constructor(deps: RelayProducerDeps) {
     this.#deps = deps;
-    this.#numbered = new NumberedSends(deps);
+    this.#sequenced = new SequencedSends(deps);
   }
 
   /**
@@ -98,7 +98,7 @@ export class PlainProducer {
       const message = `${records.length} records in one call: send from 1 to ${SEND_RECORDS_MAX}`;
       throw new ApiError('INVALID_REQUEST', message);
     }
-    const numbers = numbersOf(request, acks);
+    const numbers = clientSequenceOf(request, acks);
     const topic = await this.topic(request.topic, records);
     // A numbered call is one batch, and may be a retry, so its leader decides alone.
     const broken = numbers === undefined ? this.refusalByRules(topic.name, records) : undefined;
@@ -115,13 +115,13 @@ export class PlainProducer {
     // field.
     const timeoutMs = Math.min(request.timeoutMs || SEND_TIMEOUT_DEFAULT_MS, SEND_TIMEOUT_MAX_MS);
     const { clock, timers } = this.#deps;
-    const call: Call = {
+    const call: SendCallOptions = {
       acks,
       endMs: clock.monotonicMs() + timeoutMs,
       receiptTokens,
       invalid: refusal?.message,
     };
-    if (numbers !== undefined) return this.#sendNumbered(topic, call, records, numbers);
+    if (numbers !== undefined) return this.#sendSequenced(topic, call, records, numbers);
     const jobs = this.#enqueue(topic, call, records);
     // At the timeout, fail those of the request's batches that were not sent to a leader yet.
     const timer = timers.after(timeoutMs, () => jobs.forEach((each) => each.giveUp()));
@@ -140,11 +140,11 @@ export class PlainProducer {
     }
   }
 
-  async #sendNumbered(
+  async #sendSequenced(
     topic: LiveTopic,
-    call: Call,
+    call: SendCallOptions,
     records: readonly PlainRecord[],
-    numbers: CallNumbers,
+    numbers: ClientSequence,
   ): Promise<Receipt[]> {
     const { partition } = numbers;
     const placed = records.map((record) => ({ ...record, partition }));
@@ -166,16 +166,16 @@ export class PlainProducer {
 
   async writeNumbered(
     topic: LiveTopic,
-    call: Call,
-    portion: Portion,
-    numbers: CallNumbers,
-  ): Promise<Written> {
+    call: SendCallOptions,
+    portion: BatchPortion,
+    numbers: ClientSequence,
+  ): Promise<PartitionWriteResult> {
     const lane = this.#lane(topic, portion.partition);
-    assertRoomInAll(this.#held, topic.name, [portion]);
+    assertBrokerHasRoom(this.#pendingBytes, topic.name, [portion]);
     lane.queue.assertRoomFor([portion]);
     lane.queue.hold(portion);
     try {
-      return await this.#numbered.write(topic, numbers, { call, records: portion.records });
+      return await this.#sequenced.write(topic, numbers, { call, records: portion.records });
     } finally {
       lane.queue.release([portion]);
       this.#forgetIfDeleted(lane);
@@ -190,7 +190,7 @@ export class PlainProducer {
     topic: LiveTopic,
     batch: NumberedBatch,
     endMs: number,
-    chain?: Chain,
+    chain?: OrderedBatchChain,
   ): Promise<RunAnswer> | undefined {
     const { appendRun, image, timers } = this.#deps;
     const isKnown = levelOf(image().features, METADATA_VERSION) >= JOB_NAMES_LEVEL;
@@ -198,7 +198,7 @@ export class PlainProducer {
     const { partition } = batch;
     const lane = this.#lane(topic, partition);
     try {
-      assertRoomInAll(this.#held, topic.name, [batch]);
+      assertBrokerHasRoom(this.#pendingBytes, topic.name, [batch]);
       // The queue's limit also keeps a run within the size of a message.
       lane.queue.assertRoomFor([batch]);
     } catch (error) {
@@ -206,8 +206,8 @@ export class PlainProducer {
       throw error;
     }
     lane.queue.hold(batch);
-    const run = (lane.run ??= new Gatherer(timers, async (entries) => {
-      await sendRun(this.#deps, appendRun, { topicId: lane.topicId, partition }, entries);
+    const run = (lane.run ??= new TurnBatcher(timers, async (entries) => {
+      await sendAppendRun(this.#deps, appendRun, { topicId: lane.topicId, partition }, entries);
       lane.queue.release(entries.map((entry) => entry.batch));
       this.#forgetIfDeleted(lane);
     }));
@@ -220,7 +220,7 @@ export class PlainProducer {
     partition: number,
     leaders: LeaderWriterDeps['leaders'],
   ): LeaderWriter {
-    const firstNumbers = (): Promise<BatchNumbers> => this.#firstNumbers();
+    const firstNumbers = (): Promise<BatchProducerFields> => this.#firstNumbers();
     const options = { topicId, topic, partition, isNumbered: false, firstNumbers };
     return new LeaderWriter(options, { ...this.#deps, leaders });
   }
@@ -229,7 +229,7 @@ export class PlainProducer {
    * Returns the parameters for splitting one produce request into batches. Its records without a
    * key all go to one partition, which is chosen round-robin per request.
    */
-  layoutOf(topic: LiveTopic): Layout {
+  layoutOf(topic: LiveTopic): BatchLayout {
     const partitions = topic.partitions.length;
     const batchBytes = this.limitOf(topic).bytes;
     return {
@@ -255,7 +255,7 @@ export class PlainProducer {
     records: readonly PlainRecord[],
   ): Promise<ApiError | undefined> | undefined {
     const refusal = (): ApiError | undefined =>
-      refusalByRules(records, this.settingsOf(name), this.#deps.clock.wallMs());
+      topicRuleViolation(records, this.settingsOf(name), this.#deps.clock.wallMs());
     return refusal() && this.#deps.untilCurrent().then(refusal);
   }
 
@@ -264,8 +264,8 @@ export class PlainProducer {
     return batchLimit(this.#deps.image().features, maxMessageBytes);
   }
 
-  #portions(topic: LiveTopic, records: readonly PlainRecord[]): Portion[] {
-    return portionsOf(topic.name, records, this.layoutOf(topic), this.limitOf(topic).advice);
+  #portions(topic: LiveTopic, records: readonly PlainRecord[]): BatchPortion[] {
+    return splitIntoBatches(topic.name, records, this.layoutOf(topic), this.limitOf(topic).advice);
   }
 
   /**
@@ -288,9 +288,9 @@ export class PlainProducer {
   }
 
   /** Adds a request's records to their partitions' write queues. If any queue is full, throws and adds none. */
-  #enqueue(topic: LiveTopic, call: Call, records: readonly PlainRecord[]): Enqueued[] {
+  #enqueue(topic: LiveTopic, call: SendCallOptions, records: readonly PlainRecord[]): Enqueued[] {
     const portions = this.#portions(topic, records);
-    assertRoomInAll(this.#held, topic.name, portions);
+    assertBrokerHasRoom(this.#pendingBytes, topic.name, portions);
     for (const partition of new Set(portions.map((each) => each.partition))) {
       const own = portions.filter((each) => each.partition === partition);
       this.#lane(topic, partition).queue.assertRoomFor(own);
@@ -298,11 +298,11 @@ export class PlainProducer {
     return portions.map((portion) => this.#push(topic, call, portion));
   }
 
-  #push(topic: LiveTopic, call: Call, portion: Portion): Enqueued {
+  #push(topic: LiveTopic, call: SendCallOptions, portion: BatchPortion): Enqueued {
     const lane = this.#lane(topic, portion.partition);
     let giveUp = (): void => undefined;
-    const response = new Promise<Written>((resolve, reject) => {
-      const job: Job = { ...portion, call, state: 'queued', resolve, reject };
+    const response = new Promise<PartitionWriteResult>((resolve, reject) => {
+      const job: PartitionWrite = { ...portion, call, state: 'queued', resolve, reject };
       lane.queue.push(job);
       giveUp = () => {
         if (job.state !== 'queued') return;
@@ -322,7 +322,7 @@ export class PlainProducer {
     let lane = this.#lanes.get(key);
     if (lane === undefined) {
       const { id: topicId, name } = topic;
-      const queue = new JobQueue(name, partition, this.#held);
+      const queue = new PartitionWriteQueue(name, partition, this.#pendingBytes);
       const writer = this.writerFor(topic, partition, this.#deps.leaders);
       lane = { key, topicId, queue, writer, busy: false };
       this.#lanes.set(key, lane);
@@ -348,7 +348,7 @@ export class PlainProducer {
     this.#lanes.delete(lane.key);
   }
 
-  async #firstNumbers(): Promise<BatchNumbers> {
+  async #firstNumbers(): Promise<BatchProducerFields> {
     const { id, epoch } = await this.#deps.newProducer();
     return { producerId: producerId(id), producerEpoch: producerEpoch(epoch), baseSequence: 0 };
   }

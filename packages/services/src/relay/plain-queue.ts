@@ -9,30 +9,30 @@
 import { assert } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
-import { limitFor } from '../core/producer-gate.ts';
-import { takeJobs } from './plain-jobs.ts';
-import type { Job } from './plain-jobs.ts';
+import { fillLimitFor } from '../core/producer-gate.ts';
+import { takeWritesForBatch } from './plain-jobs.ts';
+import type { PartitionWrite } from './plain-jobs.ts';
 
 /** Limits for the batches and bytes that wait for one partition. Above them, sends are refused. */
-export const PARTITION_JOBS_MAX = 10_000;
+export const PARTITION_WRITES_MAX = 10_000;
 export const PARTITION_BYTES_MAX: number = 16 * 1024 * 1024;
 /** Limit for the bytes of records that wait on this broker, for all partitions together. */
-export const HELD_BYTES_MAX: number = 64 * 1024 * 1024;
+export const PENDING_BYTES_MAX: number = 64 * 1024 * 1024;
 /** Topics that hold little may go on up to this size, so that a stalled topic does not stop them. */
-const RESERVE_END_BYTES = 1.25 * HELD_BYTES_MAX;
+const RESERVE_END_BYTES = 1.25 * PENDING_BYTES_MAX;
 /** A topic holds little if it has at most this part of what is left of that reserve. */
 const RESERVE_PART_MAX = 1 / 4;
 /** The estimated memory overhead of a queued job, and of each of its records. */
 const JOB_BYTES = 512;
 const RECORD_BYTES = 128;
 
-type Weight = Pick<Job, 'records' | 'bytes'>;
+type Weight = Pick<PartitionWrite, 'records' | 'bytes'>;
 
 const costOf = ({ records, bytes }: Weight): number =>
   JOB_BYTES + records.length * RECORD_BYTES + bytes;
 
 /** Counts the bytes of records that are queued or in flight, for all partitions together and for each topic. */
-export class Held {
+export class PendingByteCounter {
   bytes = 0;
   readonly #byTopic = new Map<string, number>();
 
@@ -48,17 +48,17 @@ export class Held {
   }
 }
 
-export class JobQueue {
+export class PartitionWriteQueue {
   readonly #topic: string;
   readonly #name: string;
-  readonly #all: Held;
-  #queue: Job[] = [];
+  readonly #all: PendingByteCounter;
+  #queue: PartitionWrite[] = [];
   #withdrawn = 0;
   #jobs = 0;
   #bytes = 0;
 
   /** `all` is the broker-wide byte counter that all partitions' queues share. */
-  constructor(topic: string, partition: number, all: Held) {
+  constructor(topic: string, partition: number, all: PendingByteCounter) {
     this.#topic = topic;
     this.#name = partitionName(topic, partition);
     this.#all = all;
@@ -72,16 +72,16 @@ export class JobQueue {
   assertRoomFor(more: readonly Weight[]): void {
     const bytes = more.reduce((sum, each) => sum + costOf(each), this.#bytes);
     const jobs = this.#jobs + more.length;
-    if (this.#jobs === 0 || (jobs <= PARTITION_JOBS_MAX && bytes <= PARTITION_BYTES_MAX)) return;
+    if (this.#jobs === 0 || (jobs <= PARTITION_WRITES_MAX && bytes <= PARTITION_BYTES_MAX)) return;
     throw new ApiError(
       'THROTTLED',
       `${this.#name} has ${this.#jobs} batches (${this.#bytes} bytes) waiting on this broker, the limit ` +
-        `is ${PARTITION_JOBS_MAX} (${PARTITION_BYTES_MAX} bytes): its leader is down or ` +
+        `is ${PARTITION_WRITES_MAX} (${PARTITION_BYTES_MAX} bytes): its leader is down or ` +
         'slow; nothing was written, try again later, or send fewer records at a time',
     );
   }
 
-  push(job: Job): void {
+  push(job: PartitionWrite): void {
     this.#queue.push(job);
     this.hold(job);
   }
@@ -97,9 +97,9 @@ export class JobQueue {
    * Removes and returns the queued writes for the next batch, possibly none. Call `release` when
    * they have succeeded or failed.
    */
-  take(): Job[] {
-    const wanted: Job[] = [];
-    for (const job of takeJobs(this.#queue)) {
+  take(): PartitionWrite[] {
+    const wanted: PartitionWrite[] = [];
+    for (const job of takeWritesForBatch(this.#queue)) {
       if (job.state === 'withdrawn') {
         this.#withdrawn -= 1;
         this.release([job]);
@@ -112,7 +112,7 @@ export class JobQueue {
   }
 
   /** Cancels a write that is still queued, for example because its request has timed out. */
-  withdraw(job: Job): void {
+  withdraw(job: PartitionWrite): void {
     assert(job.state === 'queued', 'only a queued job can be withdrawn', { state: job.state });
     job.state = 'withdrawn';
     this.#withdrawn += 1;
@@ -134,14 +134,18 @@ export class JobQueue {
 }
 
 /** Throws THROTTLED if these writes would exceed the broker-wide limit on bytes that wait for partition leaders. */
-export function assertRoomInAll(held: Held, topic: string, more: readonly Weight[]): void {
+export function assertBrokerHasRoom(
+  held: PendingByteCounter,
+  topic: string,
+  more: readonly Weight[],
+): void {
   const bytes = more.reduce((sum, each) => sum + costOf(each), held.bytes);
-  if (held.bytes === 0 || bytes <= limitFor(bytes - held.bytes, HELD_BYTES_MAX)) return;
+  if (held.bytes === 0 || bytes <= fillLimitFor(bytes - held.bytes, PENDING_BYTES_MAX)) return;
   const topicBytes = held.bytesOf(topic) + bytes - held.bytes;
   if (topicBytes <= (RESERVE_END_BYTES - held.bytes) * RESERVE_PART_MAX) return;
   throw new ApiError(
     'THROTTLED',
     `this broker has ${held.bytes} bytes of records waiting for partition leaders, the limit is ` +
-      `${HELD_BYTES_MAX}: nothing was written, try again later or use another broker`,
+      `${PENDING_BYTES_MAX}: nothing was written, try again later or use another broker`,
   );
 }

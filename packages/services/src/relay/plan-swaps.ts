@@ -20,7 +20,7 @@ import type {
 } from '@relevo/node/peers/keyed-send-calls';
 import { withRetries } from '../core/failover-retries.ts';
 import type { RetryDeps } from '../core/failover-retries.ts';
-import { Gatherer } from './gatherer.ts';
+import { TurnBatcher } from './gatherer.ts';
 
 /** With these limits a call fits into a message. A longer plan is stored alone. */
 const [SWAPS_PER_CALL_MAX, PLAN_LENGTH_MAX] = [1_000, 4_096];
@@ -32,19 +32,19 @@ interface Waiting {
   readonly resolve: (value: string | Promise<string>) => void;
 }
 
-export interface PlanSwapsDeps extends RetryDeps {
+export interface SendPlanSwapperDeps extends RetryDeps {
   readonly image: () => ClusterImage;
   readonly brokerCalls: BrokerCalls;
   readonly keys: Pick<Coordinators<KeyCalls>, 'topic' | 'partitionOf' | 'call' | 'callAllHere'>;
 }
 
-export class PlanSwaps {
-  readonly #deps: PlanSwapsDeps;
+export class SendPlanSwapper {
+  readonly #deps: SendPlanSwapperDeps;
   readonly #call: SwapPlans;
   /** The swaps of this turn, by the broker that coordinates their keys. */
-  readonly #gatherers = new Map<BrokerId, Gatherer<Waiting>>();
+  readonly #batchers = new Map<BrokerId, TurnBatcher<Waiting>>();
 
-  constructor(deps: PlanSwapsDeps) {
+  constructor(deps: SendPlanSwapperDeps) {
     this.#deps = deps;
     this.#call = defineSwapPlans(deps.brokerCalls, (request) => this.#serve(request));
   }
@@ -56,16 +56,16 @@ export class PlanSwaps {
     const isKnown = levelOf(image().features, METADATA_VERSION) >= JOB_NAMES_LEVEL;
     const length = Math.max(swap.value.length, swap.expected?.length ?? 0);
     if (broker === NO_BROKER || !isKnown || length > PLAN_LENGTH_MAX) return this.#swapAlone(swap);
-    const gatherer = this.#gatherers.get(broker) ?? this.#newGatherer(broker);
+    const gatherer = this.#batchers.get(broker) ?? this.#newBatcher(broker);
     return new Promise((resolve) => gatherer.add({ swap, resolve }));
   }
 
-  #newGatherer(broker: BrokerId): Gatherer<Waiting> {
-    const gatherer = new Gatherer<Waiting>(this.#deps.timers, async (all) => {
+  #newBatcher(broker: BrokerId): TurnBatcher<Waiting> {
+    const gatherer = new TurnBatcher<Waiting>(this.#deps.timers, async (all) => {
       for (let at = 0; at < all.length; at += SWAPS_PER_CALL_MAX)
         void this.#send(broker, all.slice(at, at + SWAPS_PER_CALL_MAX));
     });
-    this.#gatherers.set(broker, gatherer);
+    this.#batchers.set(broker, gatherer);
     return gatherer;
   }
 

@@ -1,15 +1,15 @@
 /** Assigns the records of a produce request to partitions, and splits them into batches. */
 import { ApiError } from '@relevo/base/errors';
 import { partitionForKey } from '@relevo/record/murmur2';
-import { jobRecord, runsOf } from './plain-jobs.ts';
-import type { Job, JobRecord, Written } from './plain-jobs.ts';
+import { measureRecord, splitByBatchSize } from './plain-jobs.ts';
+import type { PartitionWrite, MeasuredRecord, PartitionWriteResult } from './plain-jobs.ts';
 import type { PlainRecord, Receipt } from './records.ts';
 
 /**
  * The parameters by which a broker divides a send request into batches. The same records and layout
  * always give the same batches.
  */
-export interface Layout {
+export interface BatchLayout {
   readonly partitions: number;
   /** The partition for records without a key. */
   readonly unkeyed: number;
@@ -18,7 +18,7 @@ export interface Layout {
 }
 
 /** The share of one send call's records that goes into a single batch of one partition. */
-export type Portion = Pick<Job, 'records' | 'bytes' | 'batchBytesMax'> & {
+export type BatchPortion = Pick<PartitionWrite, 'records' | 'bytes' | 'batchBytesMax'> & {
   readonly partition: number;
 };
 
@@ -26,33 +26,33 @@ export type Portion = Pick<Job, 'records' | 'bytes' | 'batchBytesMax'> & {
  * Divides records into batches, and keeps their order within each partition. `advice` goes into the
  * error for a record that is too large.
  */
-export function portionsOf(
+export function splitIntoBatches(
   topic: string,
   records: readonly PlainRecord[],
-  layout: Layout,
+  layout: BatchLayout,
   advice = 'see its max.message.bytes',
-): Portion[] {
+): BatchPortion[] {
   const limit = { topic, bytes: layout.batchBytes, advice };
-  const byPartition = new Map<number, JobRecord[]>();
+  const byPartition = new Map<number, MeasuredRecord[]>();
   records.forEach((record, index) => {
-    const partition = partitionOf(topic, record, layout);
-    const own = jobRecord(record, index, layout.wallMs, limit);
+    const partition = choosePartition(topic, record, layout);
+    const own = measureRecord(record, index, layout.wallMs, limit);
     const others = byPartition.get(partition);
     if (others === undefined) byPartition.set(partition, [own]);
     else others.push(own);
   });
-  const portions: Portion[] = [];
+  const portions: BatchPortion[] = [];
   for (const [partition, own] of byPartition) {
-    for (const { records: run, bytes } of runsOf(own, limit.bytes))
+    for (const { records: run, bytes } of splitByBatchSize(own, limit.bytes))
       portions.push({ partition, batchBytesMax: limit.bytes, records: run, bytes });
   }
   return portions;
 }
 
-export function partitionOf(
+export function choosePartition(
   topic: string,
   { partition, key }: PlainRecord,
-  { partitions, unkeyed }: Layout,
+  { partitions, unkeyed }: BatchLayout,
 ): number {
   if (partition === undefined)
     return key === undefined ? unkeyed : partitionForKey(key, partitions);
@@ -62,14 +62,14 @@ export function partitionOf(
 }
 
 export const receiptsOf = (
-  { partition, records }: Portion,
+  { partition, records }: BatchPortion,
   {
     baseOffset,
     leaderEpoch,
     logAppendTimeMs,
     syncedOn,
     tokens,
-  }: Omit<Written, 'kind' | 'repeatedTimestampMs'>,
+  }: Omit<PartitionWriteResult, 'kind' | 'repeatedTimestampMs'>,
 ): Receipt[] =>
   records.map(({ timestampMs: own }, at): Receipt => {
     const timestampMs = logAppendTimeMs >= 0 ? logAppendTimeMs : own;

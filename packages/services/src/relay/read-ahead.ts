@@ -3,19 +3,19 @@
  * has the only reference to the unsent records, so `drop()` really frees their memory.
  */
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import type { Fetched } from '@relevo/node/peers/leaders';
+import type { LeaderFetchResult } from '@relevo/node/peers/leaders';
 import type { FetchBudget } from '../core/fetch-budget.ts';
-import type { Reservation } from '../core/memory-pool.ts';
+import type { MemoryReservation } from '../core/memory-pool.ts';
 
-export class ReadAhead {
+export class ReadAheadBuffer {
   /** The leader's response. Undefined before it has arrived, and after it was dropped. */
-  answer: Fetched | undefined;
+  answer: LeaderFetchResult | undefined;
   /** The decoded records that are not sent yet. */
   messages: (readonly ConsumedRecord[])[] = [];
-  readonly fetched: Reservation;
-  readonly decoded: Reservation;
+  readonly fetched: MemoryReservation;
+  readonly decoded: MemoryReservation;
   /** The memory reserved for the next chunk of records, until the chunk is passed to the client's stream. */
-  readonly response: Reservation;
+  readonly response: MemoryReservation;
 
   constructor({ fetched, decoded, responses }: FetchBudget, rank: () => number) {
     this.fetched = fetched.reservation(rank);

@@ -14,11 +14,16 @@ import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import { RECORD_ID_LENGTH_MAX, SEND_ONCE_RECORDS_MAX } from '@relevo/domain/record-ids';
 import type { RecordHeader } from '@relevo/node/peers/calls/records';
 import type { Caller } from '../core/caller.ts';
-import { base64 } from '../security/passwords.ts';
-import type { Chain } from './append-runs.ts';
-import { KeyReused } from './keyed-sends.ts';
-import type { Claim, KeyedSend, KeyedSends, KeyedSendsDeps } from './keyed-sends.ts';
-import { partitionOf } from './portions.ts';
+import { toBase64 } from '../security/passwords.ts';
+import type { OrderedBatchChain } from './append-runs.ts';
+import { IdempotencyKeyReusedError } from './keyed-sends.ts';
+import type {
+  ClaimedSend,
+  IdempotentSend,
+  IdempotentSends,
+  IdempotentSendsDeps,
+} from './keyed-sends.ts';
+import { choosePartition } from './portions.ts';
 import type { PlainRecord, Receipt, SendRequest } from './records.ts';
 
 /** Headers that usually differ between two sends of one record, and so do not count as its content. */
@@ -27,36 +32,39 @@ const VARYING_HEADERS = [DELIVER_AT_HEADER, 'traceparent', 'tracestate'];
 const VARYING_BYTES_MAX = 512;
 const NO_BYTES = new Uint8Array();
 
-export interface RecordWithId extends PlainRecord, Pick<KeyedSend, 'store'> {
+export interface RecordWithId extends PlainRecord, Pick<IdempotentSend, 'store'> {
   readonly id: string;
   /** A number that is the same in all retries of one send, and in no other send. 0: none. */
   readonly sendId: number;
 }
 
-export interface SendOnce extends Pick<SendRequest, 'topic' | 'timeoutMs' | 'receiptTokens'> {
+export interface DeduplicatedSend extends Pick<
+  SendRequest,
+  'topic' | 'timeoutMs' | 'receiptTokens'
+> {
   readonly records: readonly RecordWithId[];
 }
 
 type Outcome = { readonly receipt: Receipt; readonly isRepeat: boolean } | ApiError;
 
 export interface RecordIdsDeps extends Pick<
-  KeyedSendsDeps,
+  IdempotentSendsDeps,
   'access' | 'image' | 'relay' | 'random'
 > {
-  readonly keyedSends: KeyedSends;
+  readonly keyedSends: IdempotentSends;
 }
 
 /**
  * Returns a receipt or a final error for each record. Rejects if a record has failed for a reason
  * that may pass: the caller then repeats the whole call.
  */
-export async function sendOnce(
+export async function sendDeduplicated(
   { access, image, relay, random, keyedSends }: RecordIdsDeps,
   caller: Caller,
-  { records, ...request }: SendOnce,
+  { records, ...request }: DeduplicatedSend,
 ): Promise<Outcome[]> {
   access.check(caller, 'produce', 'topic', request.topic);
-  checkIds(records);
+  checkRecordIds(records);
   const topic = await relay.producer.topic(request.topic, records);
   if (levelOf(image().features, METADATA_VERSION) < JOBS_LEVEL) {
     const message = `record ids need ${METADATA_VERSION} ${JOBS_LEVEL}: upgrade all nodes, and remove metadata.version.max if it is set`;
@@ -65,7 +73,7 @@ export async function sendOnce(
   const layout = relay.producer.layoutOf(topic);
   const sends = records.map((record) => {
     const sendId = record.sendId || Math.floor(random.float() * Number.MAX_SAFE_INTEGER);
-    return keyedSendOf(request, record, partitionOf(topic.name, record, layout), sendId);
+    return keyedSendOf(request, record, choosePartition(topic.name, record, layout), sendId);
   });
   const claims = await Promise.allSettled(sends.map((send) => keyedSends.claim(caller, send)));
   return writeInOrder(records, claims);
@@ -73,19 +81,19 @@ export async function sendOnce(
 
 function writeInOrder(
   records: readonly RecordWithId[],
-  claims: readonly PromiseSettledResult<Claim>[],
+  claims: readonly PromiseSettledResult<ClaimedSend>[],
 ): Promise<Outcome[]> {
   /** For each record key, its chain, and a promise that resolves when its latest record is written or refused. */
-  const orders = new Map<string, Chain & { turn: Promise<unknown> }>();
+  const orders = new Map<string, OrderedBatchChain & { turn: Promise<unknown> }>();
   return Promise.all(
     records.map(({ id, key }, at) => {
       const claim = defined(claims[at], 'a claim for each record');
       if (key === undefined) return write(id, claim);
-      const orderKey = base64(key);
+      const orderKey = toBase64(key);
       const order = orders.get(orderKey) ?? { isBroken: false, turn: Promise.resolve() };
       orders.set(orderKey, order);
       if (claim.status === 'fulfilled') claim.value.begin(order);
-      else if (!(claim.reason instanceof KeyReused)) order.isBroken = true;
+      else if (!(claim.reason instanceof IdempotencyKeyReusedError)) order.isBroken = true;
       let onWritten = (): void => undefined;
       const written = new Promise<void>((resolve) => (onWritten = resolve));
       const outcome = order.turn.then(() => write(id, claim, onWritten));
@@ -98,7 +106,7 @@ function writeInOrder(
 
 async function write(
   id: string,
-  claim: PromiseSettledResult<Claim>,
+  claim: PromiseSettledResult<ClaimedSend>,
   onWritten?: () => void,
 ): Promise<Outcome> {
   if (claim.status === 'rejected') return finalError(id, claim.reason);
@@ -110,7 +118,7 @@ async function write(
   }
 }
 
-export function checkIds(records: readonly RecordWithId[]): void {
+export function checkRecordIds(records: readonly RecordWithId[]): void {
   if (records.length === 0 || records.length > SEND_ONCE_RECORDS_MAX) {
     const message = `${records.length} records in one call: send from 1 to ${SEND_ONCE_RECORDS_MAX}`;
     throw new ApiError('INVALID_REQUEST', message);
@@ -123,11 +131,11 @@ export function checkIds(records: readonly RecordWithId[]): void {
 
 /** Splits a record into its content, which a repeat must match, and the rest, which the first send decides. */
 function keyedSendOf(
-  { topic, timeoutMs, receiptTokens = false }: Omit<SendOnce, 'records'>,
+  { topic, timeoutMs, receiptTokens = false }: Omit<DeduplicatedSend, 'records'>,
   { id, store, key, value, headers: all = [], timestampMs }: RecordWithId,
   partition: number,
   sendId: number,
-): KeyedSend {
+): IdempotentSend {
   const varying = VARYING_HEADERS.map((name) => all.findLast((one) => one.key === name)).filter(
     isStorable,
   );
@@ -164,7 +172,7 @@ function finalError(id: string, error: unknown): ApiError {
   // The producer id is a broker's own, so it is unknown only while some broker's metadata lags.
   if (error.code === 'UNKNOWN_PRODUCER_ID') throw new ApiError('REQUEST_TIMED_OUT', error.message);
   const name = `id ${JSON.stringify(id)}`;
-  if (error instanceof KeyReused) {
+  if (error instanceof IdempotencyKeyReusedError) {
     const message = `${name} was used for a record with another key, value or headers: send that record unchanged, or use a new id`;
     return new ApiError('DUPLICATE_RESOURCE', message);
   }

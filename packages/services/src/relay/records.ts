@@ -5,7 +5,7 @@
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { ConsumedRecord, RecordHeader } from '@relevo/node/peers/calls/records';
-import type { ReadEnd } from '@relevo/replicas/partition-io';
+import type { ReadIsolation } from '@relevo/replicas/partition-io';
 
 export interface PlainRecord {
   readonly key?: Uint8Array | undefined;
@@ -21,7 +21,7 @@ export interface PlainRecord {
 }
 
 /** The W3C trace context of a produce request. It is added as headers to records that have no trace context. */
-export interface Trace {
+export interface TraceContext {
   readonly headers: Readonly<Record<string, string>>;
   /** Called once if some records get no trace headers, because those would make the records too large. */
   readonly onNoRoom: () => void;
@@ -71,7 +71,7 @@ export interface ConsumeRequest {
   /** Start positions by partition, which override `from`. */
   readonly positions?: ReadonlyMap<number, NextOffset>;
   /** How far to read. Default: `stable`, the last stable offset, as with read_committed. */
-  readonly upTo?: ReadEnd;
+  readonly upTo?: ReadIsolation;
   /** The consumer stops after this many records. If absent or 0, there is no limit. */
   readonly maxRecords?: number;
   /** Whether to stop at the end offsets that the partitions had when consuming began. */
@@ -81,7 +81,7 @@ export interface ConsumeRequest {
 export interface RecordSink {
   /**
    * Receives up to about 1 MiB of records from one partition. If it returns false, no more are sent
-   * until `Consumer.drained`.
+   * until `RelayConsumerHandle.drained`.
    */
   records(records: readonly ConsumedRecord[]): boolean;
   /**
@@ -95,7 +95,7 @@ export interface RecordSink {
   end(error?: ApiError): void;
 }
 
-export interface Consumer {
+export interface RelayConsumerHandle {
   drained(): void;
   /** Stops consuming. The sink is not called any more. */
   stop(): void;
@@ -113,7 +113,7 @@ export class ReadError extends ApiError {
 }
 
 /** The error for a consumer that has received records which were since truncated from the log. */
-export class LogTruncated extends ApiError {
+export class LogTruncatedError extends ApiError {
   /** The offset at which the log was truncated. Records that the consumer got from this offset on are lost. */
   readonly offset: number;
 

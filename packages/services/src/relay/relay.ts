@@ -3,54 +3,58 @@
  * themselves. Clients are authorized here, because their requests are merged before they reach a
  * leader.
  */
-import type { Component } from '@relevo/node/component';
+import type { NodeComponent } from '@relevo/node/component';
 import type { Caller } from '../core/caller.ts';
 import { BatchDecoder } from './decoded-batches.ts';
 import type { BatchDecoderDeps } from './decoded-batches.ts';
-import { LeaderFetches } from './leader-fetches.ts';
-import { LeaderOffsets } from './leader-offsets.ts';
-import { PlainConsumer, asApiError } from './plain-consumer.ts';
-import type { PlainConsumerDeps } from './plain-consumer.ts';
-import { PlainProducer } from './plain-producer.ts';
-import type { PlainProducerDeps } from './plain-producer.ts';
+import { LeaderFetcher } from './leader-fetches.ts';
+import { LeaderOffsetLookups } from './leader-offsets.ts';
+import { RelayConsumer, asApiError } from './plain-consumer.ts';
+import type { RelayConsumerDeps } from './plain-consumer.ts';
+import { RelayProducer } from './plain-producer.ts';
+import type { RelayProducerDeps } from './plain-producer.ts';
 import type {
   ConsumeRequest,
-  Consumer,
+  RelayConsumerHandle,
   Receipt,
   RecordSink,
   SendRequest,
-  Trace,
+  TraceContext,
 } from './records.ts';
-import { tracedRecords } from './traced-records.ts';
+import { withTraceHeaders } from './traced-records.ts';
 
-export type RelayDeps = PlainProducerDeps &
+export type RelayDeps = RelayProducerDeps &
   BatchDecoderDeps &
-  Omit<PlainConsumerDeps, 'decoder' | 'fetches' | 'offsets'>;
+  Omit<RelayConsumerDeps, 'decoder' | 'fetches' | 'offsets'>;
 
-export class Relay implements Component {
+export class Relay implements NodeComponent {
   readonly name = 'relay';
-  readonly #deps: RelayDeps & PlainConsumerDeps;
+  readonly #deps: RelayDeps & RelayConsumerDeps;
   /** A producer that checks no ACLs. A service that uses it must authorize the client first. */
-  readonly producer: PlainProducer;
+  readonly producer: RelayProducer;
   readonly payloadChecks: RelayDeps['payloadChecks'];
-  readonly #consumers = new Set<Consumer>();
+  readonly #consumers = new Set<RelayConsumerHandle>();
 
   constructor(deps: RelayDeps) {
-    const fetches = new LeaderFetches(deps);
-    const offsets = new LeaderOffsets(deps);
+    const fetches = new LeaderFetcher(deps);
+    const offsets = new LeaderOffsetLookups(deps);
     this.#deps = { ...deps, fetches, offsets, decoder: new BatchDecoder(deps) };
-    this.producer = new PlainProducer(deps);
+    this.producer = new RelayProducer(deps);
     this.payloadChecks = deps.payloadChecks;
   }
 
   /** Writes the records, and returns each one's partition and offset. If it rejects, some may have been written. */
-  async send(caller: Caller, request: SendRequest, trace?: Trace): Promise<readonly Receipt[]> {
+  async send(
+    caller: Caller,
+    request: SendRequest,
+    trace?: TraceContext,
+  ): Promise<readonly Receipt[]> {
     this.#deps.access.check(caller, 'produce', 'topic', request.topic);
     if (trace === undefined) return this.producer.send(request, caller);
     const { bytes } = this.producer.limitOf(await this.producer.topic(request.topic));
     const room = { batchBytes: bytes, wallMs: this.#deps.clock.wallMs() };
     return this.producer.send(
-      { ...request, records: tracedRecords(request.records, trace, room) },
+      { ...request, records: withTraceHeaders(request.records, trace, room) },
       caller,
     );
   }
@@ -59,9 +63,9 @@ export class Relay implements Component {
    * Starts a consumer that passes records to `sink`, never before this call returns. All errors,
    * including a missing right, go to `sink.end`.
    */
-  consume(caller: Caller, request: ConsumeRequest, sink: RecordSink): Consumer {
-    let reader: PlainConsumer | undefined;
-    const consumer: Consumer = {
+  consume(caller: Caller, request: ConsumeRequest, sink: RecordSink): RelayConsumerHandle {
+    let reader: RelayConsumer | undefined;
+    const consumer: RelayConsumerHandle = {
       drained: () => reader?.drained(),
       stop: () => {
         this.#consumers.delete(consumer);
@@ -76,7 +80,7 @@ export class Relay implements Component {
       // Refresh the metadata if the topic or a partition is unknown: it may just have been created.
       await (this.#isKnown(request) ? undefined : this.#deps.untilCurrent());
       if (!this.#consumers.has(consumer)) return;
-      reader = new PlainConsumer(this.#deps, caller, request, {
+      reader = new RelayConsumer(this.#deps, caller, request, {
         records: (records) => sink.records(records),
         advanced: (next, partition) => sink.advanced?.(next, partition),
         reclaim: () => sink.reclaim?.(),

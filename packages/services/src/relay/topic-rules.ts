@@ -9,7 +9,7 @@ import { NO_TIMESTAMP } from '@relevo/record/batch-header';
 import type { PlainRecord } from './records.ts';
 
 /** Returns the error for the first record that a topic with these settings refuses, if there is one. */
-export function refusalByRules(
+export function topicRuleViolation(
   records: readonly PlainRecord[],
   settings: TopicSettings,
   wallMs: number,

@@ -2,23 +2,26 @@
 import { defined } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
-import { jobRecord } from './plain-jobs.ts';
-import type { Layout, Portion } from './portions.ts';
-import type { PlainRecord, Trace } from './records.ts';
+import { measureRecord } from './plain-jobs.ts';
+import type { BatchLayout, BatchPortion } from './portions.ts';
+import type { PlainRecord, TraceContext } from './records.ts';
 
 const UNLIMITED = { topic: '', bytes: Infinity, advice: '' };
 
 /** Adds the trace headers to the records, except to those that would then not fit into a batch. */
-export function tracedRecords(
+export function withTraceHeaders(
   records: readonly PlainRecord[],
-  trace: Trace,
-  { wallMs, batchBytes }: Pick<Layout, 'wallMs' | 'batchBytes'>,
+  trace: TraceContext,
+  { wallMs, batchBytes }: Pick<BatchLayout, 'wallMs' | 'batchBytes'>,
 ): PlainRecord[] {
   const addTrace = tracer(trace.headers);
   let lacksRoom = false;
   const all = records.map((record, index) => {
     const traced = addTrace(record);
-    if (traced === record || fits(jobRecord(traced, index, wallMs, UNLIMITED), batchBytes))
+    if (
+      traced === record ||
+      fitsInBatch(measureRecord(traced, index, wallMs, UNLIMITED), batchBytes)
+    )
       return traced;
     lacksRoom = true;
     return record;
@@ -31,16 +34,16 @@ export function tracedRecords(
  * Adds the trace headers to records that are already divided into batches. The batches are not
  * split again, even if the headers take them over the size limit.
  */
-export function tracedPortions(
-  portions: readonly Portion[],
+export function portionsWithTraceHeaders(
+  portions: readonly BatchPortion[],
   records: readonly PlainRecord[],
-  headers: Trace['headers'],
+  headers: TraceContext['headers'],
   wallMs: number,
-): Portion[] {
+): BatchPortion[] {
   const addTrace = tracer(headers);
   return portions.map((portion) => {
     const traced = portion.records.map(({ index }) =>
-      jobRecord(addTrace(defined(records[index], 'a record')), index, wallMs, UNLIMITED),
+      measureRecord(addTrace(defined(records[index], 'a record')), index, wallMs, UNLIMITED),
     );
     return {
       ...portion,
@@ -50,10 +53,10 @@ export function tracedPortions(
   });
 }
 
-export const fits = ({ bytes }: Pick<Portion, 'bytes'>, batchBytes: number): boolean =>
+export const fitsInBatch = ({ bytes }: Pick<BatchPortion, 'bytes'>, batchBytes: number): boolean =>
   BATCH_OVERHEAD + bytes <= batchBytes;
 
-function tracer(trace: Trace['headers']): (record: PlainRecord) => PlainRecord {
+function tracer(trace: TraceContext['headers']): (record: PlainRecord) => PlainRecord {
   const added = Object.entries(trace).map(([key, text]) => ({ key, value: utf8Encode(text) }));
   return (record) => {
     const { headers = [] } = record;

@@ -4,7 +4,7 @@
  */
 import { utf8Encode } from '@relevo/base/bytes';
 import type { Cryptography } from '@relevo/base/ports';
-import type { Work } from '@relevo/base/thread-budget';
+import type { InterruptibleWork } from '@relevo/base/thread-budget';
 import { SUBJECT_LENGTH_MAX } from '@relevo/controller/parts/schemas';
 import type {
   SchemaReference,
@@ -13,21 +13,21 @@ import type {
   StoredSchema,
 } from '@relevo/controller/parts/schemas';
 import {
-  LATEST,
+  LATEST_VERSION,
   existingVersion,
   schemaOf,
   settingsOf,
   versionsOf,
 } from '@relevo/controller/schemas/lookups';
 import { RegistryError, invalidSchema } from '@relevo/controller/schemas/registry-error';
-import { contextOf, qualified, referencesIn } from '@relevo/domain/schema-contexts';
+import { contextOf, qualifiedSubject, qualifyReferences } from '@relevo/domain/schema-contexts';
 import { guidOf } from '@relevo/schema/framing';
 import { IMPORTS_MAX, SCHEMA_BYTES_MAX } from '@relevo/schema/limits';
-import { comparable, findingText } from '@relevo/schema/schema';
+import { schemaForComparison, findingText } from '@relevo/schema/schema';
 import type { Finding, Schema } from '@relevo/schema/schema';
-import { canonicalJson, meansSame, withVersion } from './contracts.ts';
-import { importsOf, parseWithImports } from './parsed-schemas.ts';
-import type { Import, ParsedSchemas } from './parsed-schemas.ts';
+import { canonicalJson, isEquivalentJson, withConfluentVersion } from './contracts.ts';
+import { transitiveImports, parseWithImports } from './parsed-schemas.ts';
+import type { ReferencedSchema, ParsedSchemaCache } from './parsed-schemas.ts';
 
 const FINDINGS_MAX = 100;
 const REASON_LENGTH_MAX = 400;
@@ -40,18 +40,18 @@ export interface NewSchema extends Omit<StoredSchema, 'digest' | 'context' | 'un
   readonly normalize: boolean;
 }
 
-export interface Search {
+export interface SchemaSearchOptions {
   readonly isLookUp?: boolean;
   readonly withDeleted?: boolean;
 }
 
-export class Candidate {
+export class SubmittedSchema {
   readonly state: SchemasState;
   /**
    * The client's schema, with its texts in canonical form, and with references to "latest" resolved
    * to version numbers.
    */
-  readonly #offer: NewSchema & Pick<StoredSchema, 'context'>;
+  readonly #canonical: NewSchema & Pick<StoredSchema, 'context'>;
   readonly #schema: Schema;
   #equivalent: SchemaVersion | undefined;
 
@@ -72,7 +72,7 @@ export class Candidate {
     const isNormalized = !schema.unchecked && (request.normalize || normalize === 'true');
     this.state = state;
     this.#schema = schema;
-    this.#offer = {
+    this.#canonical = {
       ...request,
       context,
       text: isNormalized ? schema.normalized() : schema.canonical,
@@ -80,7 +80,7 @@ export class Candidate {
       metadata: canonicalJson('metadata', request.metadata),
       ruleSet: canonicalJson('ruleSet', request.ruleSet),
     };
-    checkLimits(this.#offer);
+    checkLimits(this.#canonical);
   }
 
   /**
@@ -88,20 +88,20 @@ export class Candidate {
    * exempt. So is one that is already registered, because producers register their schema again at
    * each start.
    */
-  checkUsable({ withDeleted }: Search): void {
+  checkUsable({ withDeleted }: SchemaSearchOptions): void {
     const { unchecked } = this.#schema;
-    if (unchecked && this.#offer.id === 0 && this.registered(withDeleted) === undefined)
+    if (unchecked && this.#canonical.id === 0 && this.registered(withDeleted) === undefined)
       throw invalidSchema(unchecked.reason);
   }
 
   /** All schemas that the client's schema references, directly or indirectly. */
-  get imports(): Import[] {
-    return importsOf(this.state, this.#offer);
+  get imports(): ReferencedSchema[] {
+    return transitiveImports(this.state, this.#canonical);
   }
 
   /** Returns the subject's latest version that equals the submitted schema, or undefined if there is none. */
   registered(withDeleted = false): SchemaVersion | undefined {
-    const { text, references } = this.#offer;
+    const { text, references } = this.#canonical;
     const same = this.#eligible(
       withDeleted,
       (stored) =>
@@ -118,11 +118,11 @@ export class Candidate {
    * the stored version was imported without validation.
    */
   *findEquivalent(
-    parsed: ParsedSchemas,
-    { isLookUp = false, withDeleted = false }: Search,
-  ): Work<void> {
+    parsed: ParsedSchemaCache,
+    { isLookUp = false, withDeleted = false }: SchemaSearchOptions,
+  ): InterruptibleWork<void> {
     if (this.registered(withDeleted) !== undefined) return;
-    const key = this.#keyOf(this.#offer.references);
+    const key = this.#keyOf(this.#canonical.references);
     const mayBeInlined = key === '' && this.#schema.resolved !== undefined;
     const textOf = (schema: Schema): string => schema.resolved?.(true) ?? schema.normalized();
     let own: string | undefined;
@@ -140,7 +140,7 @@ export class Candidate {
   }
 
   #keyOf(references: readonly SchemaReference[]): string {
-    return keyOf(referencesIn(this.#offer.context, references));
+    return keyOf(qualifyReferences(this.#canonical.context, references));
   }
 
   /**
@@ -149,9 +149,9 @@ export class Candidate {
    * client has set. The newest come first, and soft-deleted ones last.
    */
   #eligible(withDeleted: boolean, isWanted: (stored: StoredSchema) => boolean): SchemaVersion[] {
-    const offer = this.#offer;
+    const offer = this.#canonical;
     const versions = versionsOf(this.state, offer.subject, withDeleted).slice(
-      offer.version === LATEST ? -1 : 0,
+      offer.version === LATEST_VERSION ? -1 : 0,
     );
     const matches = versions.filter((one) => {
       const stored = schemaOf(this.state, one);
@@ -163,7 +163,7 @@ export class Candidate {
           (field) => !offer[field] || offer[field] === stored[field],
         ) &&
         (['metadata', 'ruleSet'] as const).every(
-          (field) => !offer[field] || meansSame(offer[field], stored[field]),
+          (field) => !offer[field] || isEquivalentJson(offer[field], stored[field]),
         )
       );
     });
@@ -177,16 +177,20 @@ export class Candidate {
    */
   toStored({ hash }: Cryptography): StoredSchema {
     const { state } = this;
-    const { subject, context, id, guid, type, text, references, ...own } = this.#offer;
+    const { subject, context, id, guid, type, text, references, ...own } = this.#canonical;
     const latest = id === 0 ? versionsOf(state, subject).at(-1) : undefined;
     const inherited = latest === undefined ? own : schemaOf(state, latest);
     const next = (versionsOf(state, subject, true).at(-1)?.version ?? 0) + 1;
     const metadata =
       id === 0
-        ? withVersion(own.metadata || inherited.metadata, next, own.version === LATEST)
+        ? withConfluentVersion(
+            own.metadata || inherited.metadata,
+            next,
+            own.version === LATEST_VERSION,
+          )
         : own.metadata;
     const ruleSet = own.ruleSet || inherited.ruleSet;
-    const targets = referencesIn(context, references).map(
+    const targets = qualifyReferences(context, references).map(
       (to) => schemaOf(state, existingVersion(state, to, true)).digest,
     );
     const identity = JSON.stringify([type, text, keyOf(references), targets, metadata, ruleSet]);
@@ -199,15 +203,15 @@ export class Candidate {
    * Lists the submitted schema's incompatibilities with the subject's existing versions, according
    * to the subject's compatibility level. If `only` is given, it compares with just that version.
    */
-  *incompatibilities(parsed: ParsedSchemas, only?: SchemaVersion): Work<string[]> {
-    const own = comparable(this.#schema);
-    const { compatibility: level } = settingsOf(this.state, this.#offer.subject);
+  *incompatibilities(parsed: ParsedSchemaCache, only?: SchemaVersion): InterruptibleWork<string[]> {
+    const own = schemaForComparison(this.#schema);
+    const { compatibility: level } = settingsOf(this.state, this.#canonical.subject);
     if (level === 'NONE') return [];
-    const all = only ? [only] : versionsOf(this.state, this.#offer.subject);
+    const all = only ? [only] : versionsOf(this.state, this.#canonical.subject);
     const found: string[] = [];
     for (const one of all.slice(level.endsWith('TRANSITIVE') ? 0 : -1).reverse()) {
       if (this.#schema.unchecked && one.id === this.registered()?.id) continue;
-      const old = comparable(parsed.get(this.state, schemaOf(this.state, one)));
+      const old = schemaForComparison(parsed.get(this.state, schemaOf(this.state, one)));
       const name = `version ${one.version}`;
       if (typeof own === 'string') return [`it ${own}`];
       if (typeof old === 'string')
@@ -229,10 +233,10 @@ export class Candidate {
    * Lists warnings about using the submitted schema to read data written with earlier versions. A
    * warning that applies to several versions is listed once, for the newest of them.
    */
-  *warnings(parsed: ParsedSchemas, only?: SchemaVersion): Work<string[]> {
+  *warnings(parsed: ParsedSchemaCache, only?: SchemaVersion): InterruptibleWork<string[]> {
     const found = new Map<string, string>();
-    for (const one of only ? [only] : versionsOf(this.state, this.#offer.subject)) {
-      const old = comparable(parsed.get(this.state, schemaOf(this.state, one)));
+    for (const one of only ? [only] : versionsOf(this.state, this.#canonical.subject)) {
+      const old = schemaForComparison(parsed.get(this.state, schemaOf(this.state, one)));
       yield;
       if (typeof old === 'string' || old.type !== this.#schema.type) continue;
       for (const text of this.#schema.warnings(old).map(findingText))
@@ -249,7 +253,7 @@ export class Candidate {
    * nothing is checked.
    */
   checkStrictly(text: string): void {
-    if (text !== '') parseWithImports(this.state, { ...this.#offer, text }, { strict: true });
+    if (text !== '') parseWithImports(this.state, { ...this.#canonical, text }, { strict: true });
   }
 }
 
@@ -285,7 +289,7 @@ function resolved(
   { name, subject, version }: SchemaReference,
   withDeleted: boolean,
 ): SchemaReference {
-  const to = { subject: qualified(context, subject), version };
+  const to = { subject: qualifiedSubject(context, subject), version };
   try {
     return { name, subject, version: existingVersion(state, to, withDeleted).version };
   } catch (error) {

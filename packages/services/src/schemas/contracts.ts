@@ -27,7 +27,7 @@ export function canonicalJson(field: string, json: string): string {
  * Whether two JSON texts of schema metadata or rules are equivalent. Client quirks are ignored: the
  * empty lists that Terraform sends, and the `disabled: false` that the Java client adds to rules.
  */
-export function meansSame(offered: string, stored: string): boolean {
+export function isEquivalentJson(offered: string, stored: string): boolean {
   if (offered === stored) return true;
   const hasVersion = offered.includes(VERSION);
   const essential = (key: string, value: unknown): unknown => {
@@ -41,7 +41,11 @@ export function meansSame(offered: string, stored: string): boolean {
 }
 
 /** Updates `confluent:version` in a schema's metadata. With `isRequired`, also adds the property if it is absent. */
-export function withVersion(metadata: string, version: number, isRequired: boolean): string {
+export function withConfluentVersion(
+  metadata: string,
+  version: number,
+  isRequired: boolean,
+): string {
   const all = JSON.parse(metadata || '{}') as { readonly properties?: object };
   const properties = { ...all.properties };
   if (!isRequired && !(VERSION in properties)) return metadata;

@@ -1,31 +1,37 @@
 /** The schema registry of a broker, and its checks of payloads. */
-import type { Component } from '@relevo/node/component';
-import { violationsRoute } from '@relevo/node/peers/violation-calls';
-import { ParsedSchemas } from './parsed-schemas.ts';
-import { PayloadChecks } from './payload-checks.ts';
+import type { NodeComponent } from '@relevo/node/component';
+import { schemaViolationsRoute } from '@relevo/node/peers/violation-calls';
+import { ParsedSchemaCache } from './parsed-schemas.ts';
+import { RecordSchemaValidator } from './payload-checks.ts';
 import { SchemaChanges } from './schema-changes.ts';
 import type { SchemaChangesDeps } from './schema-changes.ts';
-import { Schemas } from './schemas.ts';
-import { Violations } from './violations.ts';
-import type { ViolationsDeps } from './violations.ts';
+import { SchemaService } from './schemas.ts';
+import { SchemaViolationCounter } from './violations.ts';
+import type { SchemaViolationCounterDeps } from './violations.ts';
 
 export interface SchemaServices {
-  readonly schemas: Schemas;
+  readonly schemas: SchemaService;
   readonly schemaChanges: SchemaChanges;
-  readonly violations: Violations;
+  readonly violations: SchemaViolationCounter;
 }
 
 export function createSchemas(
-  given: Omit<SchemaChangesDeps, 'schemas' | 'parsed'> & ViolationsDeps,
-): SchemaServices & { readonly payloadChecks: PayloadChecks; readonly component: Component } {
-  const deps = { ...given, parsed: new ParsedSchemas() };
-  const schemas = new Schemas(deps);
-  const violations = new Violations(deps);
+  given: Omit<SchemaChangesDeps, 'schemas' | 'parsed'> & SchemaViolationCounterDeps,
+): SchemaServices & {
+  readonly payloadChecks: RecordSchemaValidator;
+  readonly component: NodeComponent;
+} {
+  const deps = { ...given, parsed: new ParsedSchemaCache() };
+  const schemas = new SchemaService(deps);
+  const violations = new SchemaViolationCounter(deps);
   return {
     schemas,
     violations,
     schemaChanges: new SchemaChanges({ ...deps, schemas }),
-    payloadChecks: new PayloadChecks({ ...deps, violations }),
-    component: { name: 'schemas', routes: () => [violationsRoute((id) => violations.local(id))] },
+    payloadChecks: new RecordSchemaValidator({ ...deps, violations }),
+    component: {
+      name: 'schemas',
+      routes: () => [schemaViolationsRoute((id) => violations.local(id))],
+    },
   };
 }

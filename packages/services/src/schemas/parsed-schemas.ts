@@ -3,7 +3,7 @@ import { defined } from '@relevo/base/assert';
 import type { SchemaReference, SchemasState, StoredSchema } from '@relevo/controller/parts/schemas';
 import { existingVersion, schemaOf } from '@relevo/controller/schemas/lookups';
 import { invalidSchema } from '@relevo/controller/schemas/registry-error';
-import { referencesIn } from '@relevo/domain/schema-contexts';
+import { qualifyReferences } from '@relevo/domain/schema-contexts';
 import type * as Formats from '@relevo/schema/formats';
 import { IMPORTS_MAX, SOURCE_BYTES_MAX } from '@relevo/schema/limits';
 import { SCHEMA_TYPES, SchemaError } from '@relevo/schema/schema';
@@ -19,24 +19,24 @@ let formats: typeof Formats | undefined;
  * Imports the Avro, JSON and Protobuf parsers. Await it before parsing a schema. Simulation tests
  * must call it before they start, because an import takes real time, not simulated time.
  */
-export async function loadFormats(): Promise<void> {
+export async function loadSchemaParsers(): Promise<void> {
   formats ??= await import('@relevo/schema/formats');
 }
 
 type Text = Pick<StoredSchema, 'type' | 'text' | 'references' | 'context'> &
   Pick<SchemaSource, 'unchecked'>;
 
-export interface Import extends SchemaReference, StoredSchema {}
+export interface ReferencedSchema extends SchemaReference, StoredSchema {}
 
 /**
  * Returns all schemas that `root` references, directly or not, each after its own dependencies. If
  * two references have the same name, only the first is used, as in Confluent's registry.
  */
-export function importsOf(state: SchemasState, root: Text): Import[] {
-  const imports: Import[] = [];
+export function transitiveImports(state: SchemasState, root: Text): ReferencedSchema[] {
+  const imports: ReferencedSchema[] = [];
   const names = new Set<string>();
   const visit = ({ context, references }: Text): void => {
-    for (const reference of referencesIn(context, references)) {
+    for (const reference of qualifyReferences(context, references)) {
       if (names.has(reference.name)) continue;
       if (names.add(reference.name).size > IMPORTS_MAX)
         throw invalidSchema(`it refers to more than ${IMPORTS_MAX} others`);
@@ -69,7 +69,7 @@ export function parseWithImports(
 ): Parsed {
   const type = SCHEMA_TYPES.find((known) => known === root.type);
   if (type === undefined) throw invalidSchema(`its type must be one of ${SCHEMA_TYPES.join(', ')}`);
-  const imports = importsOf(state, root);
+  const imports = transitiveImports(state, root);
   const size = imports.reduce((sum, { text }) => sum + text.length, root.text.length);
   if (size > SOURCE_BYTES_MAX)
     throw invalidSchema(`with its references it has more than ${SOURCE_BYTES_MAX} bytes`);
@@ -85,7 +85,7 @@ export function parseWithImports(
   }
 }
 
-export class ParsedSchemas {
+export class ParsedSchemaCache {
   /** Parsed schemas by digest. The least recently used comes first. */
   readonly #cache = new Map<string, Parsed>();
   #size = 0;

@@ -3,24 +3,34 @@
  * schema registry.
  */
 import { utf8Encode } from '@relevo/base/bytes';
-import type { Work } from '@relevo/base/thread-budget';
+import type { InterruptibleWork } from '@relevo/base/thread-budget';
 import type { ClusterImage } from '@relevo/controller/image';
 import {
   contextOfRecord,
   contextOfTopic,
   contextsWithUse,
 } from '@relevo/controller/schemas/contexts';
-import { hasSubject, schemaOf, usesOf, versionsOf } from '@relevo/controller/schemas/lookups';
-import { CONTEXT_SETTING, unqualified } from '@relevo/domain/schema-contexts';
+import {
+  hasSubject,
+  schemaOf,
+  versionsUsingSchema,
+  versionsOf,
+} from '@relevo/controller/schemas/lookups';
+import { CONTEXT_SETTING, unqualifiedSubject } from '@relevo/domain/schema-contexts';
 import type { RecordSource } from '@relevo/replicas/partition-io';
-import { SCHEMA_ID_HEADERS, located, payloadOf, schemaIdOf } from '@relevo/schema/framing';
+import {
+  SCHEMA_ID_HEADERS,
+  repairMissingIndexes,
+  payloadOf,
+  schemaIdOf,
+} from '@relevo/schema/framing';
 import type { RecordPart, SchemaId } from '@relevo/schema/framing';
 import { PAYLOAD_BYTES_MAX } from '@relevo/schema/limits';
 import { PayloadError, findingText } from '@relevo/schema/schema';
 import type { Payload, Schema } from '@relevo/schema/schema';
-import type { MayRead } from '../core/schema-rights.ts';
-import { importsOf } from './parsed-schemas.ts';
-import type { ParsedSchemas } from './parsed-schemas.ts';
+import type { SubjectReadCheck } from '../core/schema-rights.ts';
+import { transitiveImports } from './parsed-schemas.ts';
+import type { ParsedSchemaCache } from './parsed-schemas.ts';
 
 /**
  * A JSON payload without a schema id is tried against this many of the subject's latest versions.
@@ -34,7 +44,7 @@ const HEADERS = {
   value: utf8Encode(SCHEMA_ID_HEADERS.value),
 };
 
-export interface PartRule {
+export interface KeyOrValueRule {
   readonly topic: string;
   readonly part: RecordPart;
   /** Whether invalid records are refused. If not, they are only counted. */
@@ -44,7 +54,7 @@ export interface PartRule {
   readonly requiresId: boolean;
 }
 
-export interface Mismatch {
+export interface SchemaMismatch {
   readonly message: string;
   /** Whether a schema version that this broker has not heard of yet could make the record valid. */
   readonly dependsOnRegistry: boolean;
@@ -58,18 +68,23 @@ interface Named {
   readonly isShown: () => boolean;
 }
 
-export class PartCheck {
-  readonly rule: PartRule;
+export class KeyOrValueCheck {
+  readonly rule: KeyOrValueRule;
   readonly #state: ClusterImage;
-  readonly #parsed: ParsedSchemas;
-  readonly #mayRead: MayRead;
+  readonly #parsed: ParsedSchemaCache;
+  readonly #mayRead: SubjectReadCheck;
   readonly #subject: string;
   /** The registry namespace in which to look up records' schema ids. If undefined, it is chosen separately per id. */
   readonly #context: string | undefined;
   readonly #named = new Map<SchemaId, Named>();
   #latest: ReturnType<typeof versionsOf> | undefined;
 
-  constructor(rule: PartRule, state: ClusterImage, parsed: ParsedSchemas, mayRead: MayRead) {
+  constructor(
+    rule: KeyOrValueRule,
+    state: ClusterImage,
+    parsed: ParsedSchemaCache,
+    mayRead: SubjectReadCheck,
+  ) {
     this.#mayRead = mayRead;
     this.rule = rule;
     this.#state = state;
@@ -83,7 +98,7 @@ export class PartCheck {
    * Checks the record's key or value, and returns the mismatch if it is invalid. A tombstone or a
    * missing key always passes.
    */
-  *check(record: RecordSource): Work<Mismatch | undefined> {
+  *check(record: RecordSource): InterruptibleWork<SchemaMismatch | undefined> {
     const { part } = this.rule;
     const data = record[part];
     if (data === null) return undefined;
@@ -98,7 +113,7 @@ export class PartCheck {
     const named = this.#named.get(id) ?? (yield* this.#load(id));
     if (named === undefined)
       return this.#mismatch(
-        usesOf(this.#state, id).some(({ deleted }) => !deleted)
+        versionsUsingSchema(this.#state, id).some(({ deleted }) => !deleted)
           ? `names schema ${id}, which is not in the topic's context: see ${CONTEXT_SETTING}`
           : `names schema ${id}, which is not registered here, or is deleted`,
         true,
@@ -116,11 +131,11 @@ export class PartCheck {
     { schema, subjects }: Named,
     data: Uint8Array,
     header: Uint8Array | undefined,
-  ): Mismatch | undefined {
+  ): SchemaMismatch | undefined {
     let payload: Payload;
     try {
       const asFramed = payloadOf(schema.type, data, header);
-      payload = located(asFramed, schema);
+      payload = repairMissingIndexes(asFramed, schema);
       if (payload !== asFramed && this.rule.requiresId)
         return this.#mismatch(
           'has no message indexes after its schema id, and the topic has schema.id.required',
@@ -153,20 +168,22 @@ export class PartCheck {
     );
   }
 
-  *#load(id: SchemaId): Work<Named | undefined> {
-    const uses = usesOf(this.#state, id, this.#context ?? this.#searchContext(id)).filter(
-      ({ deleted }) => !deleted,
-    );
+  *#load(id: SchemaId): InterruptibleWork<Named | undefined> {
+    const uses = versionsUsingSchema(
+      this.#state,
+      id,
+      this.#context ?? this.#searchContext(id),
+    ).filter(({ deleted }) => !deleted);
     if (uses[0] === undefined) return undefined;
     const stored = schemaOf(this.#state, uses[0]);
     const schema = this.#parsed.get(this.#state, stored);
     const isShown = (): boolean =>
       uses.some(({ subject }) => this.#mayRead(subject)) &&
-      importsOf(this.#state, stored).every(({ subject }) => this.#mayRead(subject));
+      transitiveImports(this.#state, stored).every(({ subject }) => this.#mayRead(subject));
     const named = {
       schema,
       isShown,
-      subjects: new Set(uses.map(({ subject }) => unqualified(subject))),
+      subjects: new Set(uses.map(({ subject }) => unqualifiedSubject(subject))),
     };
     if (this.#named.size === REMEMBERED_MAX) this.#named.clear();
     this.#named.set(id, named);
@@ -178,7 +195,7 @@ export class PartCheck {
    * Checks a payload without a schema id against the subject's latest JSON schemas. If none fits,
    * returns the mismatch with the latest version.
    */
-  *#checkPlain(bytes: Uint8Array): Work<Mismatch | undefined> {
+  *#checkPlain(bytes: Uint8Array): InterruptibleWork<SchemaMismatch | undefined> {
     if (this.rule.requiresId)
       return this.#mismatch('has no schema id, and the topic has schema.id.required');
     this.#latest ??= versionsOf(this.#state, (this.#context ?? '') + this.#subject)
@@ -207,7 +224,7 @@ export class PartCheck {
     return name === undefined || strategy === 'RecordNameStrategy' ? name : `${topic}-${name}`;
   }
 
-  #mismatch(predicate: string, dependsOnRegistry = false): Mismatch {
+  #mismatch(predicate: string, dependsOnRegistry = false): SchemaMismatch {
     return { message: `the ${this.rule.part} ${predicate}`, dependsOnRegistry };
   }
 }

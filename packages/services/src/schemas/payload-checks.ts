@@ -6,7 +6,7 @@
 import { utf8Decode } from '@relevo/base/bytes';
 import { ApiError } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
-import type { Work } from '@relevo/base/thread-budget';
+import type { InterruptibleWork } from '@relevo/base/thread-budget';
 import type { LiveTopic } from '@relevo/controller/image';
 import { topicSettings } from '@relevo/controller/settings/topic-config';
 import type { RecordHeader } from '@relevo/node/peers/calls/records';
@@ -16,25 +16,25 @@ import type {
   RecordError,
   RecordSource,
 } from '@relevo/replicas/partition-io';
-import { InvalidRecords } from '@relevo/replicas/refusals';
-import { CLUSTER } from '../core/access.ts';
+import { InvalidRecordsError } from '@relevo/replicas/refusals';
+import { INTERNAL_CALLER } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
 import { withRetries } from '../core/failover-retries.ts';
 import type { RetryDeps } from '../core/failover-retries.ts';
-import { subjectsOpenTo } from '../core/schema-rights.ts';
-import { loadFormats } from './parsed-schemas.ts';
-import { PartCheck } from './part-check.ts';
-import type { PartRule } from './part-check.ts';
-import type { SchemasDeps } from './schemas.ts';
-import type { Violations } from './violations.ts';
+import { subjectReadCheckFor } from '../core/schema-rights.ts';
+import { loadSchemaParsers } from './parsed-schemas.ts';
+import { KeyOrValueCheck } from './part-check.ts';
+import type { KeyOrValueRule } from './part-check.ts';
+import type { SchemaServiceDeps } from './schemas.ts';
+import type { SchemaViolationCounter } from './violations.ts';
 
 const RECORD_ERRORS_MAX = 10_000;
 const MESSAGE_LENGTH_MAX = 400;
 /** Time limit for checking one batch of records. After it, no client still waits for the answer. */
 const CHECK_MAX_MS = 30_000;
 
-export interface PayloadChecksDeps extends SchemasDeps, RetryDeps {
-  readonly violations: Violations;
+export interface RecordSchemaValidatorDeps extends SchemaServiceDeps, RetryDeps {
+  readonly violations: SchemaViolationCounter;
 }
 
 export interface UncheckedRecord {
@@ -50,11 +50,11 @@ interface Findings {
   readonly refused: RecordError[];
 }
 
-export class PayloadChecks {
-  readonly #deps: PayloadChecksDeps;
-  readonly #rules = new WeakMap<LiveTopic, readonly PartRule[]>();
+export class RecordSchemaValidator {
+  readonly #deps: RecordSchemaValidatorDeps;
+  readonly #rules = new WeakMap<LiveTopic, readonly KeyOrValueRule[]>();
 
-  constructor(deps: PayloadChecksDeps) {
+  constructor(deps: RecordSchemaValidatorDeps) {
     this.#deps = deps;
   }
 
@@ -66,7 +66,7 @@ export class PayloadChecks {
   forBatch(caller: Caller, topicId: string): RecordCheck | undefined {
     // The cast is harmless: an invalid id just finds no topic.
     const topic = this.#deps.image().topicsById.get(topicId as Uuid);
-    if (caller === CLUSTER || topic === undefined || !this.isOn(topic)) return undefined;
+    if (caller === INTERNAL_CALLER || topic === undefined || !this.isOn(topic)) return undefined;
     return (open) => this.#check(caller, topic, open, () => this.#deps.freshness.untilCurrent());
   }
 
@@ -80,7 +80,7 @@ export class PayloadChecks {
     topic: LiveTopic,
     records: readonly UncheckedRecord[],
   ): Promise<ApiError | undefined> {
-    if (caller === CLUSTER || !this.isOn(topic)) return undefined;
+    if (caller === INTERNAL_CALLER || !this.isOn(topic)) return undefined;
     const catchUp = (): Promise<void> =>
       withRetries(this.#deps, () => this.#deps.freshness.untilCurrent());
     return (await this.#check(caller, topic, () => sourceOf(records), catchUp))?.();
@@ -94,7 +94,7 @@ export class PayloadChecks {
   ): Promise<PreAppendCheck | undefined> {
     const { threadBudget, violations } = this.#deps;
     const rules = this.#rulesOf(topic);
-    await loadFormats();
+    await loadSchemaParsers();
     try {
       let found = await threadBudget.run(
         caller,
@@ -113,7 +113,7 @@ export class PayloadChecks {
       const { count, lastMessage, refused } = found;
       return () => {
         violations.add(caller, topic, count, lastMessage);
-        return refused.length === 0 ? undefined : new InvalidRecords(topic.name, refused);
+        return refused.length === 0 ? undefined : new InvalidRecordsError(topic.name, refused);
       };
     } catch (error) {
       if (!(error instanceof ApiError)) throw error;
@@ -132,13 +132,13 @@ export class PayloadChecks {
    */
   *#scan(
     caller: Caller,
-    rules: readonly PartRule[],
+    rules: readonly KeyOrValueRule[],
     records: RecordSource,
     isCurrent: boolean,
-  ): Work<Findings | undefined> {
+  ): InterruptibleWork<Findings | undefined> {
     const { access, image, parsed, clock } = this.#deps;
-    const mayRead = subjectsOpenTo(access, caller);
-    const checks = rules.map((rule) => new PartCheck(rule, image(), parsed, mayRead));
+    const mayRead = subjectReadCheckFor(access, caller);
+    const checks = rules.map((rule) => new KeyOrValueCheck(rule, image(), parsed, mayRead));
     const found: Findings = { count: 0, lastMessage: '', refused: [] };
     const endMs = clock.monotonicMs() + CHECK_MAX_MS;
     for (let index = 0; found.refused.length < RECORD_ERRORS_MAX && records.next(); index++) {
@@ -161,9 +161,9 @@ export class PayloadChecks {
     return found;
   }
 
-  #rulesOf(topic: LiveTopic): readonly PartRule[] {
+  #rulesOf(topic: LiveTopic): readonly KeyOrValueRule[] {
     let rules = this.#rules.get(topic);
-    if (rules === undefined) this.#rules.set(topic, (rules = rulesOf(topic)));
+    if (rules === undefined) this.#rules.set(topic, (rules = schemaValidationRules(topic)));
     return rules;
   }
 }
@@ -173,7 +173,7 @@ export class PayloadChecks {
  * records is listed before a rule that only counts them, because validation of a record stops at
  * the first violation.
  */
-export function rulesOf({ name: topic, config }: LiveTopic): PartRule[] {
+export function schemaValidationRules({ name: topic, config }: LiveTopic): KeyOrValueRule[] {
   const settings = topicSettings(config);
   const rules = (['key', 'value'] as const).flatMap((part) => {
     const confluent = part === 'key' ? 'confluentKey' : 'confluentValue';

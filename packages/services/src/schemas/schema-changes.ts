@@ -6,7 +6,7 @@ import { sleepOrYield } from '@relevo/base/sleep';
 import { ALL_SUBJECTS } from '@relevo/controller/parts/schemas';
 import type { SchemasState } from '@relevo/controller/parts/schemas';
 import {
-  LATEST,
+  LATEST_VERSION,
   SUBJECT_SETTINGS,
   existingVersion,
   existingVersions,
@@ -16,24 +16,25 @@ import type { SubjectSettingName, SubjectSettings } from '@relevo/controller/sch
 import { RegistryError } from '@relevo/controller/schemas/registry-error';
 import { basisOf, checkMode, planSchemaChange } from '@relevo/controller/schemas/schema-commands';
 import type { SchemaChange, SchemaChangeAnswer } from '@relevo/controller/schemas/schema-commands';
-import { unqualified } from '@relevo/domain/schema-contexts';
+import { unqualifiedSubject } from '@relevo/domain/schema-contexts';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { Caller } from '../core/caller.ts';
 import { withRetries } from '../core/failover-retries.ts';
 import type { RetryDeps } from '../core/failover-retries.ts';
-import type { Candidate, NewSchema } from './candidate.ts';
-import { checkSubject, versioned } from './schemas.ts';
-import type { Schemas, SchemasDeps, VersionedSchema } from './schemas.ts';
+import type { SubmittedSchema, NewSchema } from './candidate.ts';
+import { checkSubjectName, toVersionedSchema } from './schemas.ts';
+import type { SchemaService, SchemaServiceDeps, VersionedSchema } from './schemas.ts';
 
 /** How long a change of the registry is retried while concurrent changes keep making it stale. */
 const CONTENTION_MAX_MS = 10_000;
 
-export interface SchemaChangesDeps extends SchemasDeps, RetryDeps, Pick<Ports, 'cryptography'> {
-  readonly schemas: Schemas;
+export interface SchemaChangesDeps
+  extends SchemaServiceDeps, RetryDeps, Pick<Ports, 'cryptography'> {
+  readonly schemas: SchemaService;
   readonly controller: ControllerAdminClient;
 }
 
-export interface Deletion {
+export interface SchemaVersionDeletion {
   readonly subject: string;
   /** The version to delete, or 0 for all versions of the subject. */
   readonly version: number;
@@ -41,7 +42,9 @@ export interface Deletion {
 }
 
 /** A change of a subject's settings. An omitted setting is left unchanged, and '' resets one to its default. */
-export type SettingsChange = { readonly [Name in SubjectSettingName]?: string | undefined } & {
+export type SubjectSettingsUpdate = {
+  readonly [Name in SubjectSettingName]?: string | undefined;
+} & {
   readonly subject: string;
   readonly force?: boolean;
 };
@@ -60,11 +63,11 @@ export class SchemaChanges {
   async registerSchema(caller: Caller, request: NewSchema): Promise<VersionedSchema> {
     const { access, schemas } = this.#deps;
     const { subject } = request;
-    const examine = (): Promise<Candidate> =>
+    const examine = (): Promise<SubmittedSchema> =>
       withRetries(this.#deps, () => schemas.candidate(caller, request));
     const first = await examine();
     const known = first.registered();
-    if (known !== undefined) return versioned(first.state, known);
+    if (known !== undefined) return toVersionedSchema(first.state, known);
     access.check(caller, 'registerSchema', 'subject', subject);
     const details = { subject };
     const adding = this.#untilDecided(async (attempt) => {
@@ -77,17 +80,17 @@ export class SchemaChanges {
 
   async deleteVersions(
     caller: Caller,
-    request: Deletion,
+    request: SchemaVersionDeletion,
   ): Promise<{ readonly versions: readonly number[] }> {
     const { access } = this.#deps;
     const { subject, permanent } = request;
-    checkSubject(subject);
+    checkSubjectName(subject);
     access.check(caller, 'deleteSchemas', 'subject', subject);
     const details = { ...request };
     const deleting = this.#untilDecided(async () => {
       const state = await this.#current();
       const versions = deletedBy(state, request);
-      if (request.version === LATEST) details.version = versions[0] ?? LATEST;
+      if (request.version === LATEST_VERSION) details.version = versions[0] ?? LATEST_VERSION;
       const value = { versions, permanent, basis: basisOf(state, subject) };
       return (
         (await this.#propose(caller, { subject, change: { case: 'deletion', value } })) && {
@@ -98,11 +101,14 @@ export class SchemaChanges {
     return access.audited(caller, 'deleteSchemas', details, deleting);
   }
 
-  async alterSubjectSettings(caller: Caller, request: SettingsChange): Promise<SubjectSettings> {
+  async alterSubjectSettings(
+    caller: Caller,
+    request: SubjectSettingsUpdate,
+  ): Promise<SubjectSettings> {
     const { access } = this.#deps;
     const { subject, force = false } = request;
-    const isDefaults = unqualified(subject) === '';
-    if (subject !== ALL_SUBJECTS) checkSubject(subject, { orContext: true });
+    const isDefaults = unqualifiedSubject(subject) === '';
+    if (subject !== ALL_SUBJECTS) checkSubjectName(subject, { orContext: true });
     if (!isDefaults) access.check(caller, 'alterSettings', 'subject', subject);
     const values = checkedSettings(request);
     // Changing the registry's defaults needs a cluster-level ACL. So does IMPORT mode, which lets a
@@ -123,13 +129,13 @@ export class SchemaChanges {
   async #add(
     caller: Caller,
     request: NewSchema,
-    candidate: Candidate,
+    candidate: SubmittedSchema,
   ): Promise<VersionedSchema | undefined> {
     const { threadBudget, parsed, cryptography } = this.#deps;
     const { subject, id } = request;
     const { state } = candidate;
     const known = candidate.registered();
-    if (known !== undefined) return versioned(state, known);
+    if (known !== undefined) return toVersionedSchema(state, known);
     checkMode(state, subject, id);
     if (id === 0) {
       await threadBudget.step(caller, 'schema check', () => candidate.checkStrictly(request.text));
@@ -187,12 +193,12 @@ export class SchemaChanges {
  * Returns the version numbers that the request deletes. Throws if it permanently deletes a version
  * that was not soft-deleted first.
  */
-function deletedBy(state: SchemasState, request: Deletion): number[] {
+function deletedBy(state: SchemasState, request: SchemaVersionDeletion): number[] {
   const { subject, version, permanent } = request;
   const isWhole = version === 0;
   const named = isWhole
     ? existingVersions(state, subject, true)
-    : [existingVersion(state, request, permanent || version !== LATEST)];
+    : [existingVersion(state, request, permanent || version !== LATEST_VERSION)];
   const live = named.filter(({ deleted }) => !deleted);
   const name = `Subject '${subject}'${isWhole ? '' : ` Version ${named[0]?.version}`}`;
   if (permanent && live.length > 0)
@@ -208,7 +214,7 @@ function deletedBy(state: SchemasState, request: Deletion): number[] {
   return (permanent ? named : live).map((one) => one.version);
 }
 
-function checkedSettings(change: SettingsChange): Map<string, string> {
+function checkedSettings(change: SubjectSettingsUpdate): Map<string, string> {
   const values = new Map<string, string>();
   for (const name of ['compatibility', 'mode', 'normalize'] as const) {
     const given = change[name]?.toLowerCase();

@@ -14,7 +14,7 @@ import {
   subjectInTopic,
 } from '@relevo/controller/schemas/contexts';
 import {
-  LATEST,
+  LATEST_VERSION,
   existingVersion,
   existingVersions,
   referrersOf,
@@ -22,7 +22,7 @@ import {
   schemasNamed,
   settingsOf,
   subjectNames,
-  usesOf,
+  versionsUsingSchema,
   versionsOf,
 } from '@relevo/controller/schemas/lookups';
 import type { SubjectSettings } from '@relevo/controller/schemas/lookups';
@@ -30,26 +30,26 @@ import { RegistryError } from '@relevo/controller/schemas/registry-error';
 import {
   GLOBAL_CONTEXT,
   contextOf,
-  qualified,
-  referencesIn,
-  unqualified,
+  qualifiedSubject,
+  qualifyReferences,
+  unqualifiedSubject,
 } from '@relevo/domain/schema-contexts';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { SchemaId } from '@relevo/schema/framing';
 import type { Schema, SchemaSource } from '@relevo/schema/schema';
-import { refusalOf } from '../core/access.ts';
-import type { Known } from '../core/access.ts';
+import { authorizationError } from '../core/access.ts';
+import type { TopicLookupDeps } from '../core/access.ts';
 import type { Caller } from '../core/caller.ts';
-import { checkImports, subjectsOpenTo } from '../core/schema-rights.ts';
-import type { MayRead } from '../core/schema-rights.ts';
-import { Candidate } from './candidate.ts';
-import type { NewSchema, Search } from './candidate.ts';
-import { importsOf, loadFormats } from './parsed-schemas.ts';
-import type { Import, ParsedSchemas } from './parsed-schemas.ts';
+import { authorizeSchemaReferences, subjectReadCheckFor } from '../core/schema-rights.ts';
+import type { SubjectReadCheck } from '../core/schema-rights.ts';
+import { SubmittedSchema } from './candidate.ts';
+import type { NewSchema, SchemaSearchOptions } from './candidate.ts';
+import { transitiveImports, loadSchemaParsers } from './parsed-schemas.ts';
+import type { ReferencedSchema, ParsedSchemaCache } from './parsed-schemas.ts';
 
-export interface SchemasDeps extends Known {
+export interface SchemaServiceDeps extends TopicLookupDeps {
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
-  readonly parsed: ParsedSchemas;
+  readonly parsed: ParsedSchemaCache;
   readonly threadBudget: ThreadBudget;
 }
 
@@ -80,16 +80,16 @@ export interface SchemaQuery {
   readonly topic?: string;
 }
 
-export interface Verdict {
+export interface CompatibilityVerdict {
   readonly compatibility: string;
   readonly incompatibilities: readonly string[];
   readonly warnings: readonly string[];
 }
 
-export class Schemas {
-  readonly #deps: SchemasDeps;
+export class SchemaService {
+  readonly #deps: SchemaServiceDeps;
 
-  constructor(deps: SchemasDeps) {
+  constructor(deps: SchemaServiceDeps) {
     this.#deps = deps;
   }
 
@@ -100,7 +100,9 @@ export class Schemas {
     const state = await this.#current();
     const subjects = subjectNames(state).flatMap((subject) => {
       if (!hasPrefix(subject, prefix) || !this.#mayRead(caller, subject)) return [];
-      const versions = versionsOf(state, subject, deleted).map((one) => versioned(state, one));
+      const versions = versionsOf(state, subject, deleted).map((one) =>
+        toVersionedSchema(state, one),
+      );
       const type = versions.at(-1)?.type;
       return type === undefined
         ? []
@@ -122,7 +124,9 @@ export class Schemas {
     withDeleted: boolean,
   ): Promise<VersionedSchema[]> {
     const state = await this.#readable(caller, subject);
-    return existingVersions(state, subject, withDeleted).map((one) => versioned(state, one));
+    return existingVersions(state, subject, withDeleted).map((one) =>
+      toVersionedSchema(state, one),
+    );
   }
 
   /** Returns one schema. Rights on the schemas that it references are needed only if the query asks to inline them. */
@@ -148,7 +152,7 @@ export class Schemas {
     for (const one of this.#readableImports(caller, state, found)) {
       imports.push({ name: one.name, text: await this.#textOf(state, one, query) });
     }
-    const references = referencesIn(found.context, found.references);
+    const references = qualifyReferences(found.context, found.references);
     return { ...found, references, imports, text: await this.#textOf(state, found, query) };
   }
 
@@ -173,7 +177,9 @@ export class Schemas {
   async uses(caller: Caller, query: SchemaQuery): Promise<SchemaVersion[]> {
     await this.#current();
     const [state, { id, guid, context }] = await this.#find(caller, query);
-    const all = query.guid ? usesOf(state, guid) : usesOf(state, id, context);
+    const all = query.guid
+      ? versionsUsingSchema(state, guid)
+      : versionsUsingSchema(state, id, context);
     return all.filter(({ subject }) => this.#mayRead(caller, subject));
   }
 
@@ -181,7 +187,7 @@ export class Schemas {
   async referrers(caller: Caller, query: SchemaQuery): Promise<number[]> {
     const [state, { subject, version }] = await this.#find(caller, {
       ...query,
-      deleted: query.version !== LATEST,
+      deleted: query.version !== LATEST_VERSION,
     });
     const all = referrersOf(state, subject, new Set([version]));
     return [
@@ -202,7 +208,7 @@ export class Schemas {
       { isLookUp: true, withDeleted },
     );
     const found = candidate.registered(withDeleted);
-    if (found !== undefined) return versioned(candidate.state, found);
+    if (found !== undefined) return toVersionedSchema(candidate.state, found);
     existingVersions(candidate.state, request.subject, withDeleted);
     throw new RegistryError(
       'noSchema',
@@ -210,13 +216,13 @@ export class Schemas {
     );
   }
 
-  async checkSchema(caller: Caller, request: NewSchema): Promise<Verdict> {
+  async checkSchema(caller: Caller, request: NewSchema): Promise<CompatibilityVerdict> {
     const { threadBudget, parsed } = this.#deps;
     const { subject, version } = request;
     const candidate = await this.candidate(caller, { ...request, id: 0, guid: '', version: 0 });
     const { state } = candidate;
     const { compatibility } = settingsOf(state, subject);
-    const isFirst = version === LATEST && versionsOf(state, subject).length === 0;
+    const isFirst = version === LATEST_VERSION && versionsOf(state, subject).length === 0;
     const only = version === 0 || isFirst ? undefined : existingVersion(state, request);
     const isNew = candidate.registered() === undefined;
     if (isNew)
@@ -244,7 +250,7 @@ export class Schemas {
     query: { readonly subject: string; readonly topic?: string },
   ): Promise<SubjectSettings> {
     const { subject } = await this.inTopic(query);
-    const state = await (unqualified(subject) === ''
+    const state = await (unqualifiedSubject(subject) === ''
       ? this.#current()
       : this.#readable(caller, subject));
     return settingsOf(state, subject);
@@ -254,7 +260,11 @@ export class Schemas {
    * Authorizes and parses a schema that a client has submitted. If the request has metadata or
    * rules but no schema text, the text of the subject's latest version is used.
    */
-  async candidate(caller: Caller, given: NewSchema, search: Search = {}): Promise<Candidate> {
+  async candidate(
+    caller: Caller,
+    given: NewSchema,
+    search: SchemaSearchOptions = {},
+  ): Promise<SubmittedSchema> {
     const { access, threadBudget, parsed } = this.#deps;
     const state = await this.#readable(caller, given.subject);
     const latest =
@@ -263,15 +273,15 @@ export class Schemas {
       versionsOf(state, given.subject).at(-1);
     const { type, text, references } = latest ? schemaOf(state, latest) : given;
     const request = { ...given, type, text, references };
-    for (const { subject } of referencesIn(contextOf(given.subject), references))
+    for (const { subject } of qualifyReferences(contextOf(given.subject), references))
       access.check(caller, 'readSchemas', 'subject', subject);
-    await loadFormats();
+    await loadSchemaParsers();
     const candidate = await threadBudget.step(
       caller,
       'schema check',
-      () => new Candidate(state, request),
+      () => new SubmittedSchema(state, request),
     );
-    checkImports(access, caller, candidate.imports);
+    authorizeSchemaReferences(access, caller, candidate.imports);
     await threadBudget.run(caller, 'schema check', candidate.findEquivalent(parsed, search));
     candidate.checkUsable(search);
     return candidate;
@@ -283,20 +293,20 @@ export class Schemas {
       const state = await this.#readable(caller, subject);
       return [
         state,
-        versioned(
+        toVersionedSchema(
           state,
-          existingVersion(state, { subject, version: version || LATEST }, query.deleted),
+          existingVersion(state, { subject, version: version || LATEST_VERSION }, query.deleted),
         ),
       ];
     }
     const name = guid.toLowerCase() || id;
-    const preferred = unqualified(query.preferredSubject ?? '');
+    const preferred = unqualifiedSubject(query.preferredSubject ?? '');
     const rank = (one: SchemaVersion): number =>
-      (unqualified(one.subject) === preferred ? 0 : 2) + Number(one.deleted);
+      (unqualifiedSubject(one.subject) === preferred ? 0 : 2) + Number(one.deleted);
     const { access } = this.#deps;
-    const mayRead = subjectsOpenTo(access, caller);
+    const mayRead = subjectReadCheckFor(access, caller);
     const readable = (state: ClusterImage): SchemaVersion | undefined =>
-      usesOf(state, name, contextFor(state, name, query, mayRead))
+      versionsUsingSchema(state, name, contextFor(state, name, query, mayRead))
         .sort((a, b) => rank(a) - rank(b))
         .find((one) => this.#mayRead(caller, one.subject));
     const known = this.#deps.image();
@@ -305,7 +315,7 @@ export class Schemas {
     const isShared = Boolean(query.topic) && schemasNamed(known, id).length > 1;
     const state = isShared || readable(known) === undefined ? await this.#current() : known;
     const context = contextFor(state, name, query, mayRead);
-    const use = readable(state) ?? usesOf(state, name, context)[0];
+    const use = readable(state) ?? versionsUsingSchema(state, name, context)[0];
     if (use === undefined) {
       const why =
         schemasNamed(state, name, context).length > 0
@@ -316,13 +326,13 @@ export class Schemas {
     // Throw an error that names only the schema id, so that the subject's name is not revealed to
     // the caller.
     if (access.refusal(caller, 'readSchemas', 'subject', use.subject))
-      throw refusalOf('readSchemas', 'subject', `(that of schema ${name})`);
-    return [state, versioned(state, use)];
+      throw authorizationError('readSchemas', 'subject', `(that of schema ${name})`);
+    return [state, toVersionedSchema(state, use)];
   }
 
-  #readableImports(caller: Caller, state: SchemasState, stored: StoredSchema): Import[] {
-    const imports = importsOf(state, stored);
-    checkImports(this.#deps.access, caller, imports);
+  #readableImports(caller: Caller, state: SchemasState, stored: StoredSchema): ReferencedSchema[] {
+    const imports = transitiveImports(state, stored);
+    authorizeSchemaReferences(this.#deps.access, caller, imports);
     return imports;
   }
 
@@ -337,7 +347,7 @@ export class Schemas {
   }
 
   async #parse(state: SchemasState, stored: StoredSchema): Promise<Schema> {
-    await loadFormats();
+    await loadSchemaParsers();
     return this.#deps.threadBudget.step(NO_CLIENT, 'schema parsing', () =>
       this.#deps.parsed.get(state, stored),
     );
@@ -348,7 +358,7 @@ export class Schemas {
   }
 
   #readable(caller: Caller, subject: string): Promise<ClusterImage> {
-    checkSubject(subject);
+    checkSubjectName(subject);
     this.#deps.access.check(caller, 'readSchemas', 'subject', subject);
     return this.#current();
   }
@@ -359,7 +369,7 @@ export class Schemas {
   }
 }
 
-export const versioned = (
+export const toVersionedSchema = (
   state: SchemasState,
   { id, subject, version, deleted }: SchemaVersion,
 ): VersionedSchema => ({ ...schemaOf(state, { id, subject }), subject, version, deleted });
@@ -369,7 +379,7 @@ function contextFor(
   image: ClusterImage,
   name: SchemaId,
   { topic, preferredSubject: subject = '' }: SchemaQuery,
-  mayRead: MayRead,
+  mayRead: SubjectReadCheck,
 ): string | undefined {
   const isGuid = typeof name === 'string';
   if (isGuid && new Set(schemasNamed(image, name).map(({ digest }) => digest)).size < 2)
@@ -381,15 +391,15 @@ function contextFor(
 }
 
 function hasPrefix(subject: string, prefix: string): boolean {
-  if (prefix.startsWith(':*:')) return unqualified(subject).startsWith(prefix.slice(3));
+  if (prefix.startsWith(':*:')) return unqualifiedSubject(subject).startsWith(prefix.slice(3));
   return (
     subject.startsWith(prefix) ||
-    (prefix.startsWith(':.:') && qualified(':.:', subject).startsWith(prefix))
+    (prefix.startsWith(':.:') && qualifiedSubject(':.:', subject).startsWith(prefix))
   );
 }
 
 /** Throws unless `subject` is a valid name. `orContext` also allows a bare namespace prefix, such as `:.prod:`. */
-export function checkSubject(
+export function checkSubjectName(
   subject: string,
   { orContext = false }: { readonly orContext?: boolean } = {},
 ): void {
@@ -397,7 +407,7 @@ export function checkSubject(
     subject !== '' &&
     subject.length <= SUBJECT_LENGTH_MAX &&
     !/[\p{Cc}\p{Surrogate}]/u.test(subject);
-  const name = unqualified(subject);
+  const name = unqualifiedSubject(subject);
   const isPlaced =
     name === '' ? orContext : !/^:[.*]/.test(name) && contextOf(subject) !== GLOBAL_CONTEXT;
   if (isName && isPlaced) return;

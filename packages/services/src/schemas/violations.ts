@@ -3,13 +3,13 @@ import type { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Counter, Ports } from '@relevo/base/ports';
 import type { LiveTopic } from '@relevo/controller/image';
-import type { Connections } from '@relevo/node/peers/connections';
-import { askViolations } from '@relevo/node/peers/violation-calls';
+import type { BrokerConnections } from '@relevo/node/peers/connections';
+import { fetchSchemaViolations } from '@relevo/node/peers/violation-calls';
 import type { Violation } from '@relevo/node/peers/violation-calls';
 import { existingTopic } from '../core/access.ts';
 import { userOf } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
-import type { SchemasDeps } from './schemas.ts';
+import type { SchemaServiceDeps } from './schemas.ts';
 
 /**
  * Limit for the remembered producers of invalid records. Above it, the one that has been quiet for
@@ -18,12 +18,12 @@ import type { SchemasDeps } from './schemas.ts';
 const PRODUCERS_MAX = 10_000;
 const CLIENT_ID_LENGTH_MAX = 200;
 
-export interface ViolationsDeps
+export interface SchemaViolationCounterDeps
   extends
-    Pick<SchemasDeps, 'access' | 'image' | 'freshness'>,
+    Pick<SchemaServiceDeps, 'access' | 'image' | 'freshness'>,
     Pick<Ports, 'clock' | 'logger' | 'metrics'> {
   readonly nodeId: BrokerId;
-  readonly brokerCalls: Connections;
+  readonly brokerCalls: BrokerConnections;
 }
 
 export interface ViolationList {
@@ -31,13 +31,13 @@ export interface ViolationList {
   readonly missingBrokers: readonly number[];
 }
 
-export class Violations {
-  readonly #deps: ViolationsDeps;
+export class SchemaViolationCounter {
+  readonly #deps: SchemaViolationCounterDeps;
   /** The counts of invalid records, keyed by topic id and the producer's user, client id, host and protocol. */
   readonly #producers = new Map<string, Violation>();
   readonly #total: Counter;
 
-  constructor(deps: ViolationsDeps) {
+  constructor(deps: SchemaViolationCounterDeps) {
     this.#deps = deps;
     this.#total = deps.metrics.counter(
       'relevo_schema_invalid_records_total',
@@ -86,7 +86,7 @@ export class Violations {
     const { id } = existingTopic(this.#deps, caller, topic);
     const others = [...image().brokers.keys()].filter((broker) => broker !== nodeId);
     const answers = await Promise.allSettled(
-      others.map((broker) => askViolations(brokerCalls, broker, id)),
+      others.map((broker) => fetchSchemaViolations(brokerCalls, broker, id)),
     );
     const all = answers
       .flatMap((answer) => (answer.status === 'fulfilled' ? answer.value : []))

@@ -14,16 +14,25 @@ import type { SecurityState } from '@relevo/controller/parts/security';
 import { topicOfSubject } from '@relevo/controller/schemas/contexts';
 import { CHUNKS_TOPIC } from '@relevo/coordination/mirrors/chunk-shard';
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
-import { covers, isMqttName, overlap } from '@relevo/domain/mqtt-names';
-import { CLIENT_ID_PLACEHOLDER, filterFor, isPlaceholder } from '@relevo/domain/mqtt-rules';
-import { namesIn } from '@relevo/node/config/security-config';
+import { filterCovers, isMqttName, filtersOverlap } from '@relevo/domain/mqtt-names';
+import {
+  CLIENT_ID_PLACEHOLDER,
+  fillFilterPlaceholders,
+  isPlaceholder,
+} from '@relevo/domain/mqtt-rules';
+import { parseNameList } from '@relevo/node/config/security-config';
 import type { SecurityConfig } from '@relevo/node/config/security-config';
-import type { Authorizer, MqttMessages } from '../core/access.ts';
+import type { Authorizer, MqttAclResource } from '../core/access.ts';
 import { canonicalHost, userOf } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
-import { concernsState, namesDerived, originOf, readsAllState } from './derived-data.ts';
+import {
+  isReadOrDescribeAcl,
+  namesBrokerCreatedTopic,
+  strandedTopicOrigin,
+  isInternalTopicRead,
+} from './derived-data.ts';
 
-export interface Verdict {
+export interface AclVerdict {
   readonly allowed: boolean;
   /** The ACL that has decided, or undefined if none has. */
   readonly rule: Acl | undefined;
@@ -38,7 +47,7 @@ export class AclAuthorizer implements Authorizer {
   readonly #allowsUnnamed: boolean;
   readonly #image: () => Rules & Pick<ClusterImage, 'topicsByName'>;
   readonly #topicsOf: (filter: string) => readonly string[];
-  #built: RuleIndex | undefined;
+  #built: AclIndex | undefined;
 
   /**
    * `topicsOf` returns the Kafka topics that store the messages that match an MQTT topic filter.
@@ -49,7 +58,7 @@ export class AclAuthorizer implements Authorizer {
     topicsOf: (filter: string) => readonly string[],
   ) {
     this.#topicsOf = topicsOf;
-    this.#superUsers = new Set(namesIn(config['super.users']));
+    this.#superUsers = new Set(parseNameList(config['super.users']));
     this.#allowsUnnamed = config['allow.everyone.if.no.acl.found'];
     this.#image = image;
   }
@@ -58,7 +67,7 @@ export class AclAuthorizer implements Authorizer {
     return this.verdict(caller, { action, type, name }).allowed;
   }
 
-  verdict(caller: Subject, right: Right): Verdict {
+  verdict(caller: Subject, right: Right): AclVerdict {
     const { action, type, name } = right;
     const principals = this.#principalsOf(caller);
     if (principals === 'super') return { allowed: true, rule: undefined };
@@ -72,7 +81,7 @@ export class AclAuthorizer implements Authorizer {
         for (const rule of byPrincipal.get(principal) ?? []) {
           if (!applies(rule, action, caller)) continue;
           if (rule.deny) return { allowed: false, rule };
-          if (inherited !== undefined && !namesDerived(rule)) continue;
+          if (inherited !== undefined && !namesBrokerCreatedTopic(rule)) continue;
           if (!isGuarded || rule.name === name) allowing ??= rule;
         }
       }
@@ -80,7 +89,8 @@ export class AclAuthorizer implements Authorizer {
     // Refuse access to a topic that holds copies of data that the caller is denied. For example, a
     // deny ACL on a group also blocks reading `__consumer_offsets`. An explicit allow ACL on such a
     // coordinator's topic overrides that, so that another cluster can mirror it.
-    if (inherited?.rule?.deny === true && !(allowing && readsAllState(right))) return inherited;
+    if (inherited?.rule?.deny === true && !(allowing && isInternalTopicRead(right)))
+      return inherited;
     const isOpen = this.#allowsUnnamed && patterns.length === 0 && !isGuarded;
     allowing ??= inherited?.rule;
     const allowed = allowing !== undefined || (isOpen && inherited?.allowed !== false);
@@ -97,14 +107,14 @@ export class AclAuthorizer implements Authorizer {
     caller: Subject,
     principals: readonly string[],
     right: Right,
-  ): Verdict | undefined {
-    const name = originOf(right, this.#image);
+  ): AclVerdict | undefined {
+    const name = strandedTopicOrigin(right, this.#image);
     if (name !== undefined) return this.verdict(caller, { ...right, name });
-    if (!readsAllState(right)) return undefined;
+    if (!isInternalTopicRead(right)) return undefined;
     const { byPrincipal, source } = this.#index;
     const rule = principals
       .flatMap((principal) => byPrincipal.get(principal) ?? [])
-      .find((one) => one.deny && concernsState(one) && applies(one, one.action, caller));
+      .find((one) => one.deny && isReadOrDescribeAcl(one) && applies(one, one.action, caller));
     if (rule !== undefined) return { allowed: false, rule };
     // With `allow.everyone.if.no.acl.found`, anyone could read an internal topic that has no ACLs.
     // But it holds data about all topics, so prevent that if ACLs keep the caller from reading some
@@ -112,7 +122,7 @@ export class AclAuthorizer implements Authorizer {
     for (const one of this.#allowsUnnamed ? source.acls.values() : [])
       if (
         one.type === 'topic' &&
-        concernsState(one) &&
+        isReadOrDescribeAcl(one) &&
         !this.allows(caller, 'read', 'topic', one.name)
       )
         return NO_RULE;
@@ -120,7 +130,7 @@ export class AclAuthorizer implements Authorizer {
   }
 
   /** Allows reading a subject's schemas if the caller may modify the subject, or may read or write its topic. */
-  #impliedRead(caller: Subject, subject: string): Verdict {
+  #impliedRead(caller: Subject, subject: string): AclVerdict {
     const topic = topicOfSubject(this.#image(), subject);
     const rights = (['write', 'delete', 'alterConfigs'] as const).map((action): Right => ({
       action,
@@ -154,7 +164,7 @@ export class AclAuthorizer implements Authorizer {
     );
   }
 
-  allowsMqtt(caller: MqttSubject, action: Action, messages: MqttMessages): boolean {
+  allowsMqtt(caller: MqttSubject, action: Action, messages: MqttAclResource): boolean {
     return this.#verdictOnMessages(caller, action, messages).allowed;
   }
 
@@ -162,9 +172,9 @@ export class AclAuthorizer implements Authorizer {
    * Answers an operator's query whether a user may access an MQTT topic filter. The query has no
    * MQTT client id, so client id placeholders in the filter and in ACLs are left unexpanded.
    */
-  #verdictOnFilter(caller: Subject, action: Action, name: string): Verdict {
+  #verdictOnFilter(caller: Subject, action: Action, name: string): AclVerdict {
     const clientId = CLIENT_ID_PLACEHOLDER;
-    const filter = filterFor(
+    const filter = fillFilterPlaceholders(
       { name: name === '*' ? '#' : name, deny: false },
       userOf(caller.principal),
       clientId,
@@ -179,8 +189,8 @@ export class AclAuthorizer implements Authorizer {
   #verdictOnMessages(
     caller: MqttSubject,
     action: Action,
-    { filter, topic, extent }: MqttMessages,
-  ): Verdict {
+    { filter, topic, extent }: MqttAclResource,
+  ): AclVerdict {
     const principals = this.#principalsOf(caller);
     const ofTopic = this.verdict(caller, { action, type: 'topic', name: topic });
     if (principals === 'super' || ofTopic.rule?.deny === true) return ofTopic;
@@ -188,7 +198,7 @@ export class AclAuthorizer implements Authorizer {
     const denied: string[] = [];
     const allowing: (readonly [string, Acl])[] = [];
     for (const rule of this.#index.mqttRules(principals, filter)) {
-      const named = filterFor(rule, userOf(caller.principal), caller.clientId);
+      const named = fillFilterPlaceholders(rule, userOf(caller.principal), caller.clientId);
       if (named === undefined || !applies(rule, action, caller)) continue;
       if (rule.deny && forbids(named, filter)) return { allowed: false, rule };
       if (rule.deny) denied.push(named);
@@ -215,16 +225,16 @@ export class AclAuthorizer implements Authorizer {
     return isAdmin || own.some((one) => this.#superUsers.has(one)) ? 'super' : [...own, 'User:*'];
   }
 
-  get #index(): RuleIndex {
+  get #index(): AclIndex {
     const { acls, roleMembers } = this.#image();
     if (this.#built?.source.acls !== acls || this.#built.source.roleMembers !== roleMembers) {
-      this.#built = new RuleIndex({ acls, roleMembers });
+      this.#built = new AclIndex({ acls, roleMembers });
     }
     return this.#built;
   }
 }
 
-const NO_RULE: Verdict = { allowed: false, rule: undefined };
+const NO_RULE: AclVerdict = { allowed: false, rule: undefined };
 
 /**
  * Whether the action needs an ACL with the topic's exact name, not a wildcard or prefix. That holds
@@ -235,8 +245,10 @@ const needsOwnRule = (action: Action, topic: string): boolean =>
   topic.startsWith(AUDIT_TOPIC) ||
   (action === 'read' && (topic.startsWith('__relevo_mqtt_') || topic === CHUNKS_TOPIC));
 
-const namesAll = (rule: string, filter: string): boolean => rule === '*' || covers(rule, filter);
-const namesSome = (rule: string, filter: string): boolean => rule === '*' || overlap(rule, filter);
+const namesAll = (rule: string, filter: string): boolean =>
+  rule === '*' || filterCovers(rule, filter);
+const namesSome = (rule: string, filter: string): boolean =>
+  rule === '*' || filtersOverlap(rule, filter);
 
 const applies = (rule: Acl, action: Action, { host }: Subject): boolean =>
   coversAction(rule, action) && (rule.host === '*' || canonicalHost(rule.host) === host);
@@ -247,7 +259,7 @@ type ByPrincipal = Map<string, Acl[]>;
  * An index of the ACLs. The time of a look-up does not grow with the number of rules, except for
  * MQTT rules with wildcards or placeholders.
  */
-class RuleIndex {
+class AclIndex {
   readonly source: Rules;
   readonly byPrincipal: ByPrincipal = new Map();
   /** The roles of each user, as principals of the form `Role:NAME`. */

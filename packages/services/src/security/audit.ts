@@ -39,17 +39,17 @@ interface Window {
   readonly timer: TimerHandle;
 }
 
-export interface AuditDeps extends Pick<Ports, 'clock' | 'timers' | 'random'> {
+export interface AuditLogDeps extends Pick<Ports, 'clock' | 'timers' | 'random'> {
   readonly isOn: () => boolean;
   readonly write: (event: AuditEvent) => void;
 }
 
-export class Audit {
+export class AuditLog {
   readonly #node: number;
-  readonly #deps: AuditDeps;
+  readonly #deps: AuditLogDeps;
   readonly #windows = new Map<Repeating, Window>();
 
-  constructor(node: number, deps: AuditDeps) {
+  constructor(node: number, deps: AuditLogDeps) {
     this.#node = node;
     this.#deps = deps;
   }

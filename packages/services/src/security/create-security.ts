@@ -2,38 +2,38 @@
 import { ANONYMOUS } from '@relevo/base/ports';
 import type { Origin } from '@relevo/base/ports';
 import type { StateBudgets } from '@relevo/base/state-budgets';
-import { isUnused } from '@relevo/controller/archive/restore-commands';
-import type { Component } from '@relevo/node/component';
+import { isClusterUnused } from '@relevo/controller/archive/restore-commands';
+import type { NodeComponent } from '@relevo/node/component';
 import {
   aclModeOf,
-  hasLogins,
+  hasAuthentication,
   httpListenerName,
-  securityOf,
+  listenerSecurityOf,
 } from '@relevo/node/config/listener-security';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { NodeDeps } from '@relevo/node/node-deps';
-import { Access } from '../core/access.ts';
+import { AccessControl } from '../core/access.ts';
 import type { Authorizer } from '../core/access.ts';
 import { canonicalHost } from '../core/caller.ts';
 import { AclAuthorizer } from './acl-authorizer.ts';
 import { AuditWriter } from './audit-writer.ts';
 import type { AuditWriterDeps } from './audit-writer.ts';
-import { Audit } from './audit.ts';
-import { Logins } from './logins.ts';
-import { Passwords } from './passwords.ts';
-import { Quotas } from './quotas.ts';
+import { AuditLog } from './audit.ts';
+import { Authenticator } from './logins.ts';
+import { PasswordVerifier } from './passwords.ts';
+import { ClientQuotas } from './quotas.ts';
 import { SecurityAdmin } from './security-admin.ts';
-import { Sessions } from './sessions.ts';
+import { AuthSessions } from './sessions.ts';
 
 /** The security services that the protocol handlers (doors) use. */
 export interface SecurityServices {
-  readonly logins: Logins;
-  readonly passwords: Passwords;
-  readonly sessions: Sessions;
-  readonly quotas: Quotas;
+  readonly logins: Authenticator;
+  readonly passwords: PasswordVerifier;
+  readonly sessions: AuthSessions;
+  readonly quotas: ClientQuotas;
   readonly securityAdmin: SecurityAdmin;
 }
 
@@ -47,18 +47,18 @@ export interface SecurityDeps
 }
 
 export interface Security extends SecurityServices {
-  readonly access: Access;
+  readonly access: AccessControl;
   readonly admitMonitor: (origin: Origin, authorization: string | undefined) => Promise<void>;
   /**
    * Ends client sessions whose credentials or permissions are revoked. It must start before the
    * network listeners, and must get each metadata update before the services that answer clients.
    */
-  readonly revocations: Component;
+  readonly revocations: NodeComponent;
   /**
    * The audit log. It writes its last events when it stops, so it must be stopped while other
    * brokers can still be called.
    */
-  readonly auditLog: Component;
+  readonly auditLog: NodeComponent;
 }
 
 /** Creates a node's security services. A custom authorizer, if passed, is used instead of ACLs and `acl.mode`. */
@@ -68,40 +68,43 @@ export function createSecurity(
   given?: Authorizer,
 ): Security {
   const { image, settings, metrics } = deps;
-  const current = settings.view((now) => ({ mode: aclModeOf(now), hasLogins: hasLogins(now) }));
+  const current = settings.view((now) => ({
+    mode: aclModeOf(now),
+    hasLogins: hasAuthentication(now),
+  }));
   let isStopped = false;
   const isOn = (): boolean => !isStopped && (current.hasLogins || current.mode !== 'off');
   const writer = new AuditWriter(config['offsets.topic.replication.factor'], {
     ...deps,
     onDropped: (count) => audit.emit({ kind: 'dropped' }, count),
   });
-  const audit: Audit = new Audit(config['node.id'], {
+  const audit: AuditLog = new AuditLog(config['node.id'], {
     ...deps,
     isOn,
     write: (event) => writer.write(event),
   });
-  const quotas = new Quotas(deps);
+  const quotas = new ClientQuotas(deps);
   const authorizer = new AclAuthorizer(config, image, deps.topicsOfMqttFilter);
   const denials = metrics.counter(
     'relevo_access_denied_total',
     'Operations that were refused for lack of a right.',
   );
-  const access = new Access(given ?? authorizer, {
+  const access = new AccessControl(given ?? authorizer, {
     mode: () => (given ? 'enforce' : current.mode),
     audit,
     quotas,
     denials,
   });
-  const passwords = new Passwords(deps);
-  const sessions = new Sessions(config['security.stale.metadata.max.ms'], {
+  const passwords = new PasswordVerifier(deps);
+  const sessions = new AuthSessions(config['security.stale.metadata.max.ms'], {
     ...deps,
-    awaitsRestore: () => config['backup.restore.wait'] && isUnused(image()),
+    awaitsRestore: () => config['backup.restore.wait'] && isClusterUnused(image()),
     isBroker: deps.partitions !== undefined,
     access,
     passwords,
   });
   const parts = { ...deps, access, audit, authorizer, passwords, sessions };
-  const logins = new Logins(config, parts);
+  const logins = new Authenticator(config, parts);
   metrics.measure(
     'relevo_certificate_expiry_timestamp_seconds',
     "When the node's TLS certificate, or that of its CA, expires.",
@@ -117,7 +120,7 @@ export function createSecurity(
     () => [{ value: deps.tlsRefusal?.() === undefined ? 0 : 1 }],
   );
   let seen = { image: image(), mode: current.mode };
-  const revocations: Component = {
+  const revocations: NodeComponent = {
     name: 'logins and rights',
     start: () => {
       if (isOn()) sessions.sweep();
@@ -140,7 +143,7 @@ export function createSecurity(
     },
     stop: () => sessions.stop(),
   };
-  const auditLog: Component = {
+  const auditLog: NodeComponent = {
     name: 'audit log',
     stop: () => {
       isStopped = true;
@@ -172,7 +175,7 @@ const monitorGate =
   ): Security['admitMonitor'] =>
   async ({ host, tls }, authorization) => {
     const listener = httpListenerName(config);
-    const security = securityOf(config, listener);
+    const security = listenerSecurityOf(config, listener);
     if (security.login === 'none') return;
     const caller = {
       principal: ANONYMOUS,

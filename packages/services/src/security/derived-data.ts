@@ -2,9 +2,9 @@
 import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import { coversAction } from '@relevo/base/rights';
 import type { Acl, Right } from '@relevo/base/rights';
-import { originOfSaved } from '@relevo/domain/saved-topics';
+import { originOfStrandedTopic } from '@relevo/domain/saved-topics';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
-import { contextOf, unqualified } from '@relevo/domain/schema-contexts';
+import { contextOf, unqualifiedSubject } from '@relevo/domain/schema-contexts';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import type { ClusterImage } from '@relevo/controller/image';
 import { KEYS_TOPIC } from '@relevo/coordination/carried/entries';
@@ -21,28 +21,29 @@ const STATE_TOPICS = new Set([
  * A `stranded.*` topic holds records that were saved from another topic. Given such a topic or its
  * schema subject, returns the name of the original topic or subject, and otherwise undefined.
  */
-export function originOf(
+export function strandedTopicOrigin(
   { type, name }: Right,
   image: () => Pick<ClusterImage, 'topicsByName'>,
 ): string | undefined {
   if (type === 'subject') {
-    const origin = originOfSaved(unqualified(name));
+    const origin = originOfStrandedTopic(unqualifiedSubject(name));
     return origin && contextOf(name) + origin;
   }
-  const origin = type === 'topic' ? originOfSaved(name) : undefined;
+  const origin = type === 'topic' ? originOfStrandedTopic(name) : undefined;
   if (origin === undefined || image().topicsByName.has(origin)) return origin;
   return [...image().topicsByName.values()].find(({ id }) => id === origin)?.name ?? origin;
 }
 
 /** Whether this is the right to read a coordinator's internal topic, which has data about all topics and groups. */
-export const readsAllState = ({ action, type, name }: Right): boolean =>
+export const isInternalTopicRead = ({ action, type, name }: Right): boolean =>
   action === 'read' && type === 'topic' && STATE_TOPICS.has(name);
 
 /** Whether the ACL is about reading or describing a non-internal topic, group or transactional id. */
-export const concernsState = (rule: Acl): boolean =>
+export const isReadOrDescribeAcl = (rule: Acl): boolean =>
   ['topic', 'group', 'transactionalId'].includes(rule.type) &&
   !rule.name.startsWith('__') &&
   (coversAction(rule, 'read') || coversAction(rule, 'describe'));
 
 /** Whether the ACL's resource name starts with `__` or `stranded`, the prefixes of topics that brokers create. */
-export const namesDerived = ({ name }: Acl): boolean => /^(__|stranded)/.test(unqualified(name));
+export const namesBrokerCreatedTopic = ({ name }: Acl): boolean =>
+  /^(__|stranded)/.test(unqualifiedSubject(name));

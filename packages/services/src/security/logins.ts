@@ -10,16 +10,16 @@ import type { Counter, Ports, TlsPeer, TokenClaims, TokenVerifier } from '@relev
 import type { ScramMechanism } from '@relevo/base/scram';
 import { sleep } from '@relevo/base/sleep';
 import type { Credential } from '@relevo/controller/parts/security';
-import { mechanismsOf } from '@relevo/node/config/listener-security';
+import { saslMechanismsOf } from '@relevo/node/config/listener-security';
 import type { ListenerSecurity } from '@relevo/node/config/listener-security';
-import { principalRules } from '@relevo/node/config/principal-rules';
-import type { NameOfSubject } from '@relevo/node/config/principal-rules';
+import { parsePrincipalMappingRules } from '@relevo/node/config/principal-rules';
+import type { PrincipalMapper } from '@relevo/node/config/principal-rules';
 import type { Mechanism, SecurityConfig } from '@relevo/node/config/security-config';
 import type { Caller } from '../core/caller.ts';
-import type { Audit } from './audit.ts';
-import { ADMIN } from './passwords.ts';
-import type { Passwords } from './passwords.ts';
-import type { Login, Sessions } from './sessions.ts';
+import type { AuditLog } from './audit.ts';
+import { ADMIN_USER } from './passwords.ts';
+import type { PasswordVerifier } from './passwords.ts';
+import type { Login, AuthSessions } from './sessions.ts';
 
 /** The size limit for a message from a client that has not logged in yet. */
 export const LOGIN_BYTES_MAX: number = 64 * 1024;
@@ -34,39 +34,42 @@ const TICKET_PREFIX = 'relevo.';
 const TICKET_MS = 12 * 3_600_000;
 
 /** A client that is not authenticated yet. */
-export interface Applicant {
+export interface UnauthenticatedClient {
   readonly caller: Caller;
   readonly security: ListenerSecurity;
   readonly tls: TlsPeer | undefined;
 }
 
-export interface LoginsDeps extends Pick<Ports, 'clock' | 'timers' | 'metrics' | 'cryptography'> {
+export interface AuthenticatorDeps extends Pick<
+  Ports,
+  'clock' | 'timers' | 'metrics' | 'cryptography'
+> {
   readonly clusterSecrets: readonly Uint8Array[];
   readonly tokens?: TokenVerifier | undefined;
-  readonly passwords: Passwords;
-  readonly sessions: Sessions;
-  readonly audit: Audit;
+  readonly passwords: PasswordVerifier;
+  readonly sessions: AuthSessions;
+  readonly audit: AuditLog;
 }
 
 const NO_LOGIN: Login = { principal: ANONYMOUS };
 
-export const loginRefusal = (why: string): ApiError =>
+export const authenticationError = (why: string): ApiError =>
   new ApiError('SASL_AUTHENTICATION_FAILED', why);
 
-export class Logins {
+export class Authenticator {
   readonly #config: SecurityConfig;
-  readonly #deps: LoginsDeps;
-  readonly #nameOf: NameOfSubject | undefined;
+  readonly #deps: AuthenticatorDeps;
+  readonly #nameOf: PrincipalMapper | undefined;
   readonly #failures: Counter;
   /**
    * The running delays after failed logins, by address and user. Further attempts wait for them.
    */
-  readonly #penalties = new Map<string, Promise<void>>();
+  readonly #failureDelays = new Map<string, Promise<void>>();
 
-  constructor(config: SecurityConfig, deps: LoginsDeps) {
+  constructor(config: SecurityConfig, deps: AuthenticatorDeps) {
     this.#config = config;
     this.#deps = deps;
-    this.#nameOf = principalRules(config['ssl.principal.mapping.rules']);
+    this.#nameOf = parsePrincipalMappingRules(config['ssl.principal.mapping.rules']);
     this.#failures = deps.metrics.counter(
       'relevo_logins_failed_total',
       'Logins that were refused.',
@@ -74,16 +77,16 @@ export class Logins {
   }
 
   /** Returns the SASL mechanisms that this client may use. */
-  mechanisms(applicant: Applicant): readonly Mechanism[] {
+  mechanisms(applicant: UnauthenticatedClient): readonly Mechanism[] {
     if (applicant.security.login !== 'sasl') return [];
-    return mechanismsOf(this.#config).filter(
+    return saslMechanismsOf(this.#config).filter(
       (name) => name.startsWith('SCRAM') || this.acceptsSecrets(applicant),
     );
   }
 
   /** Whether the built-in user `admin` is configured (`sasl.admin.password.file`) and can use this SASL mechanism. */
   admitsAdmin(mechanism: string): boolean {
-    return mechanism !== 'OAUTHBEARER' && this.#deps.passwords.isAdmin(ADMIN);
+    return mechanism !== 'OAUTHBEARER' && this.#deps.passwords.isAdmin(ADMIN_USER);
   }
 
   /**
@@ -101,7 +104,7 @@ export class Logins {
    * Logs in a client that sends neither password nor token, by its certificate or as anonymous.
    * Throws an ApiError if the listener does not accept that.
    */
-  implicit(applicant: Applicant): Login {
+  implicit(applicant: UnauthenticatedClient): Login {
     const { security, tls: { subject, rejection } = {} } = applicant;
     if (security.login === 'certificate' && (subject ?? rejection) !== undefined) {
       const name = rejection === undefined && this.#nameOf?.(subject ?? '');
@@ -111,21 +114,21 @@ export class Logins {
         rejection === undefined
           ? `ssl.principal.mapping.rules gives no name for the certificate of "${subject}"`
           : `the client's certificate is not accepted (${rejection}): use a current one from a CA in the broker's ssl.ca.location`;
-      throw this.refused(applicant, 'certificate', loginRefusal(why));
+      throw this.refused(applicant, 'certificate', authenticationError(why));
     }
     if (security.isLoginOptional) return NO_LOGIN;
     const needed =
       security.login === 'sasl'
         ? 'a login: give the client a user and a password, or a token'
         : 'a client certificate: give the client one, and its key';
-    throw this.refused(applicant, 'none', loginRefusal(`this listener needs ${needed}`));
+    throw this.refused(applicant, 'none', authenticationError(`this listener needs ${needed}`));
   }
 
   /**
    * Logs in a client by the `authorization` header of HTTP or gRPC. A listener without SASL ignores
    * the header, which may be meant for a proxy.
    */
-  withHeader(applicant: Applicant, header: string | undefined): Login | Promise<Login> {
+  withHeader(applicant: UnauthenticatedClient, header: string | undefined): Login | Promise<Login> {
     if (header === undefined || applicant.security.login !== 'sasl')
       return this.implicit(applicant);
     const [, scheme = '', value = ''] = /^(\w+) +(\S+)$/.exec(header) ?? [];
@@ -138,7 +141,7 @@ export class Logins {
       throw this.refused(
         applicant,
         'header',
-        loginRefusal(
+        authenticationError(
           `passwords and tokens need TLS: ${remedy}, or set sasl.plaintext.secrets.allowed`,
         ),
       );
@@ -156,11 +159,15 @@ export class Logins {
     throw this.refused(
       applicant,
       'header',
-      loginRefusal(`the header authorization must be ${forms}`),
+      authenticationError(`the header authorization must be ${forms}`),
     );
   }
 
-  async withPassword(applicant: Applicant, user: string, password: string): Promise<Login> {
+  async withPassword(
+    applicant: UnauthenticatedClient,
+    user: string,
+    password: string,
+  ): Promise<Login> {
     const credential = this.credentialOf(user);
     const { host = '' } = applicant.caller;
     return this.withProof(applicant, 'PLAIN', credential, () =>
@@ -181,7 +188,7 @@ export class Logins {
 
   /** Logs the client in if `isRight` confirms its password. Otherwise rejects, after a delay that slows guessing. */
   async withProof(
-    applicant: Applicant,
+    applicant: UnauthenticatedClient,
     mechanism: Mechanism,
     credential: Credential,
     isRight: () => boolean | Promise<boolean>,
@@ -189,13 +196,13 @@ export class Logins {
     const { passwords, clock } = this.#deps;
     const { user } = credential;
     const key = `${applicant.caller.host} ${user}`;
-    for (let waits = 0; this.#penalties.has(key); waits++) {
+    for (let waits = 0; this.#failureDelays.has(key); waits++) {
       if (waits === WAITS_MAX)
         throw new ApiError(
           'LOGIN_UNAVAILABLE',
           'too many failed logins from this address: try again later',
         );
-      await this.#penalties.get(key);
+      await this.#failureDelays.get(key);
     }
     const startMs = clock.monotonicMs();
     const exists = passwords.isCurrent(credential);
@@ -208,14 +215,14 @@ export class Logins {
         credential,
       });
     }
-    const penalty = this.#delay(startMs).then(() => void this.#penalties.delete(key));
-    this.#penalties.set(key, penalty);
+    const penalty = this.#delay(startMs).then(() => void this.#failureDelays.delete(key));
+    this.#failureDelays.set(key, penalty);
     await penalty;
     // Audit the name only if the user exists: an unknown name may be a password in the wrong field.
     const refusal = this.refused(
       applicant,
       mechanism,
-      loginRefusal('wrong user name or password'),
+      authenticationError('wrong user name or password'),
       exists ? user : undefined,
     );
     // While the cluster waits to be restored from a backup, this user may just not be restored yet.
@@ -239,7 +246,7 @@ export class Logins {
     return { token: this.#ticketOf(credential, endMs), expiresMs: endMs };
   }
 
-  async #withTicket(applicant: Applicant, ticket: string): Promise<Login> {
+  async #withTicket(applicant: UnauthenticatedClient, ticket: string): Promise<Login> {
     const [, user = '', end] = ticket.split('.');
     const credential = this.credentialOf(Buffer.from(user, 'base64url').toString());
     const expiresMs = Number(end);
@@ -265,12 +272,12 @@ export class Logins {
     return `${claim}.${Buffer.from(cryptography.hmac('sha256', key, claim)).toString('base64url')}`;
   }
 
-  async withToken(applicant: Applicant, token: string): Promise<Login> {
+  async withToken(applicant: UnauthenticatedClient, token: string): Promise<Login> {
     const { tokens, clock } = this.#deps;
     const startMs = clock.monotonicMs();
     try {
       if (tokens === undefined)
-        throw loginRefusal('this cluster takes no tokens: log in with a password');
+        throw authenticationError('this cluster takes no tokens: log in with a password');
       return this.#accepted(applicant, 'OAUTHBEARER', this.#loginOf(await tokens.verify(token)));
     } catch (error) {
       if (!(error instanceof ApiError) || error.retriable) throw error;
@@ -281,7 +288,7 @@ export class Logins {
 
   /** Records a failed login, and returns its error. */
   refused(
-    { caller }: Pick<Applicant, 'caller'>,
+    { caller }: Pick<UnauthenticatedClient, 'caller'>,
     mechanism: string,
     error: ApiError,
     user?: string,
@@ -295,7 +302,7 @@ export class Logins {
     return error;
   }
 
-  #accepted({ caller }: Applicant, mechanism: string, login: Login): Login {
+  #accepted({ caller }: UnauthenticatedClient, mechanism: string, login: Login): Login {
     this.#deps.sessions.check(login);
     this.#deps.audit.record(
       'login',
@@ -312,7 +319,7 @@ export class Logins {
     } = this.#config;
     const name = claimAt(claims, ofName);
     if (typeof name !== 'string' || name === '') {
-      throw loginRefusal(
+      throw authenticationError(
         `the token has no claim "${ofName}" with the name of the user: see sasl.oauthbearer.sub.claim.name`,
       );
     }
@@ -327,7 +334,7 @@ export class Logins {
    * Whether this client may send an unhashed password or a token. That needs TLS, or
    * `sasl.plaintext.secrets.allowed`.
    */
-  acceptsSecrets({ tls }: Applicant): boolean {
+  acceptsSecrets({ tls }: UnauthenticatedClient): boolean {
     return tls !== undefined || this.#config['sasl.plaintext.secrets.allowed'];
   }
 

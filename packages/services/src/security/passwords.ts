@@ -17,22 +17,22 @@ import type { ScramMechanism } from '@relevo/base/scram';
 import { credentialKey } from '@relevo/controller/parts/security';
 import type { Credential, SecurityState } from '@relevo/controller/parts/security';
 
-export const ADMIN = 'admin';
+export const ADMIN_USER = 'admin';
 /** Limits for the password checks that wait to be hashed: from one address, and from all. */
 const WAITING_PER_HOST_MAX = 64;
 const WAITING_MAX = 1024;
 
-export interface PasswordsDeps extends Pick<Ports, 'cryptography' | 'random'> {
+export interface PasswordVerifierDeps extends Pick<Ports, 'cryptography' | 'random'> {
   readonly image: () => SecurityState;
   readonly clusterSecrets: readonly Uint8Array[];
   readonly adminPassword?: string | undefined;
 }
 
-export const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64');
+export const toBase64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64');
 export const fromBase64 = (text: string): Uint8Array => Buffer.from(text, 'base64');
 
-export class Passwords {
-  readonly #deps: PasswordsDeps;
+export class PasswordVerifier {
+  readonly #deps: PasswordVerifierDeps;
   readonly #ofAdmin = new Map<ScramMechanism, Credential>();
   readonly #digests = new WeakMap<Credential, Uint8Array>();
   /** The password checks that are queued or running, by the digest of credential and password. */
@@ -43,7 +43,7 @@ export class Passwords {
   #last: Promise<unknown> = Promise.resolve();
   #digestKey: Uint8Array | undefined;
 
-  constructor(deps: PasswordsDeps) {
+  constructor(deps: PasswordVerifierDeps) {
     this.#deps = deps;
   }
 
@@ -52,7 +52,7 @@ export class Passwords {
     const { adminPassword, cryptography } = this.#deps;
     if (adminPassword === undefined) return;
     for (const mechanism of SCRAM_MECHANISMS) {
-      const blank = this.decoy(ADMIN, mechanism);
+      const blank = this.decoy(ADMIN_USER, mechanism);
       const salted = await cryptography.pbkdf2(
         hashOf(mechanism),
         adminPassword,
@@ -65,7 +65,7 @@ export class Passwords {
 
   /** Whether this is the admin user, whose password comes from `sasl.admin.password.file`. */
   isAdmin(user: string): boolean {
-    return user === ADMIN && this.#deps.adminPassword !== undefined;
+    return user === ADMIN_USER && this.#deps.adminPassword !== undefined;
   }
 
   /**
@@ -97,7 +97,7 @@ export class Passwords {
       user,
       mechanism,
       iterations: ITERATIONS_MIN,
-      salt: base64(salt.subarray(0, SALT_BYTES)),
+      salt: toBase64(salt.subarray(0, SALT_BYTES)),
       storedKey: '',
       serverKey: '',
     };
@@ -108,7 +108,7 @@ export class Passwords {
     saltedPassword: Uint8Array,
   ): Pick<Credential, 'storedKey' | 'serverKey'> {
     const { storedKey, serverKey } = scramKeys(this.#deps.cryptography, mechanism, saltedPassword);
-    return { storedKey: base64(storedKey), serverKey: base64(serverKey) };
+    return { storedKey: toBase64(storedKey), serverKey: toBase64(serverKey) };
   }
 
   /**
@@ -119,7 +119,7 @@ export class Passwords {
     const digest = cryptography.hmac('sha256', this.#key, credential.storedKey + password);
     const known = this.#digests.get(credential);
     if (known !== undefined) return cryptography.isEqual(known, digest);
-    const key = base64(digest);
+    const key = toBase64(digest);
     const running = this.#waiting.get(key);
     if (running !== undefined) return running.isRight;
     const ofHost = [...this.#waiting.values()].filter((one) => one.host === host);

@@ -27,17 +27,17 @@ const ACCOUNT_BYTES = 150;
 /** Client ids that agree in this many leading characters share one default quota. */
 const CLIENT_ID_MAX = 256;
 
-export interface QuotasDeps extends Pick<Ports, 'clock' | 'metrics'> {
+export interface ClientQuotasDeps extends Pick<Ports, 'clock' | 'metrics'> {
   readonly stateBudgets: StateBudgets;
   readonly image: () => SecurityState;
 }
 
-export class Quotas {
-  readonly #deps: QuotasDeps;
+export class ClientQuotas {
+  readonly #deps: ClientQuotasDeps;
   readonly #paidUntilMs = new Map<string, number>();
   readonly #throttled: Counter;
 
-  constructor(deps: QuotasDeps) {
+  constructor(deps: ClientQuotasDeps) {
     this.#deps = deps;
     this.#throttled = deps.metrics.counter(
       'relevo_quota_throttled_total',
@@ -130,7 +130,7 @@ export function payloadBytes(message: unknown): number {
 }
 
 /** Caps a fetch's `maxBytes` at what the quota allows per second, so that the client is only briefly throttled. */
-export function limitedFetch(request: unknown, bytesPerSecond: number): unknown {
+export function capFetchToQuota(request: unknown, bytesPerSecond: number): unknown {
   if (typeof request !== 'object' || request === null || !('maxBytes' in request)) return request;
   const isWithin = Number(request.maxBytes) > 0 && Number(request.maxBytes) <= bytesPerSecond;
   return isWithin

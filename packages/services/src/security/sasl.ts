@@ -16,9 +16,9 @@ import type { Ports } from '@relevo/base/ports';
 import { hashOf, xor } from '@relevo/base/scram';
 import type { ScramMechanism } from '@relevo/base/scram';
 import { userOf } from '../core/caller.ts';
-import { loginRefusal } from './logins.ts';
-import type { Applicant, Logins } from './logins.ts';
-import { base64, fromBase64 } from './passwords.ts';
+import { authenticationError } from './logins.ts';
+import type { UnauthenticatedClient, Authenticator } from './logins.ts';
+import { toBase64, fromBase64 } from './passwords.ts';
 import type { Login } from './sessions.ts';
 
 /**
@@ -32,7 +32,7 @@ export type SaslAnswer = { readonly reply: string; readonly hasRepeatedNonce?: b
 );
 
 export interface SaslDeps extends Pick<Ports, 'cryptography' | 'random'> {
-  readonly logins: Logins;
+  readonly logins: Authenticator;
 }
 
 const SCRAM_FIRST = /^([ny],(?:a=([^,]*))?,)(n=([^,]+),r=([^,]+)(?:,.*)?)$/s;
@@ -40,7 +40,11 @@ const SCRAM_FINAL = /^(c=([^,]*),r=([^,]*)(?:,.*)?),p=([^,]+)$/s;
 const NOT_ITSELF = 'a client cannot act as another user: leave the authorization id empty';
 
 /** Returns the first step of a SASL exchange. Throws if the client may not use the mechanism. */
-export function beginSasl(deps: SaslDeps, applicant: Applicant, asked: string): SaslStep {
+export function beginSasl(
+  deps: SaslDeps,
+  applicant: UnauthenticatedClient,
+  asked: string,
+): SaslStep {
   const { logins } = deps;
   if (applicant.security.login !== 'sasl') {
     throw new ApiError(
@@ -59,14 +63,14 @@ export function beginSasl(deps: SaslDeps, applicant: Applicant, asked: string): 
     throw logins.refused(applicant, 'none', error);
   }
   const refused = (why = `the message of ${mechanism} is malformed`): ApiError =>
-    logins.refused(applicant, mechanism, loginRefusal(why));
+    logins.refused(applicant, mechanism, authenticationError(why));
   const exchange = { ...deps, applicant, refused };
   if (mechanism === 'PLAIN') return plain(exchange);
   return mechanism === 'OAUTHBEARER' ? bearer(exchange) : scram(exchange, mechanism);
 }
 
 interface Exchange extends SaslDeps {
-  readonly applicant: Applicant;
+  readonly applicant: UnauthenticatedClient;
   readonly refused: (why?: string) => ApiError;
 }
 
@@ -115,7 +119,7 @@ const scram =
     const challenge = `r=${nonce},s=${credential.salt},i=${credential.iterations}`;
     const next: SaslStep = async (final) => {
       const [, signed, binding, echoed, proof = ''] = SCRAM_FINAL.exec(final) ?? [];
-      if (binding !== base64(Buffer.from(header))) throw refused();
+      if (binding !== toBase64(Buffer.from(header))) throw refused();
       // The client must echo the combined client and server nonce. librdkafka before 2.6.1 wrongly
       // puts the client nonce in front of that once more, so accept this form too.
       const hasRepeatedNonce = echoed === theirs + nonce;
@@ -131,7 +135,7 @@ const scram =
           fromBase64(storedKey),
         ),
       );
-      return { reply: `v=${base64(sign(serverKey))}`, login, hasRepeatedNonce };
+      return { reply: `v=${toBase64(sign(serverKey))}`, login, hasRepeatedNonce };
     };
     return { reply: challenge, next };
   };

@@ -12,25 +12,30 @@ import { validateRecord } from '@relevo/controller/records';
 import { checkSecurityLevel } from '@relevo/controller/cluster/security-commands';
 import type { AclMode } from '@relevo/node/config/security-config';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
-import type { SearchedPrincipals } from '@relevo/node/lifecycle/change-subjects';
+import type { AclFilterPrincipals } from '@relevo/node/lifecycle/change-subjects';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import type { Access } from '../core/access.ts';
+import type { AccessControl } from '../core/access.ts';
 import { canonicalHost, userOf } from '../core/caller.ts';
 import type { Caller } from '../core/caller.ts';
-import { ownerMayWrite } from '../core/owners.ts';
+import { deadLetterOwnerMayWrite } from '../core/owners.ts';
 import { checkCount } from '../core/request-limits.ts';
-import type { AclAuthorizer, Verdict } from './acl-authorizer.ts';
-import { base64 } from './passwords.ts';
-import type { Passwords } from './passwords.ts';
-import { checkManaged, parsed, passwordRecord, removalOf } from './security-records.ts';
+import type { AclAuthorizer, AclVerdict } from './acl-authorizer.ts';
+import { toBase64 } from './passwords.ts';
+import type { PasswordVerifier } from './passwords.ts';
+import {
+  checkUserIsEditable,
+  parseOrInvalidRequest,
+  passwordRecord,
+  removalRecordOf,
+} from './security-records.ts';
 
-export type Part = keyof SecurityState;
+export type SecuritySection = keyof SecurityState;
 
 /** Limit for the changes of users, ACLs and quotas in one request, as in Kafka. */
-export const CHANGES_MAX = 10_000;
+export const SECURITY_CHANGES_MAX = 10_000;
 const CHANGES_PER_EVENT = 50;
 
-export interface RightsQuestion {
+export interface PermissionQuery {
   /** The user whose rights are checked, or empty for the caller. */
   readonly user: string;
   readonly roles: readonly string[];
@@ -41,9 +46,9 @@ export interface RightsQuestion {
 export interface SecurityAdminDeps {
   readonly random: Random;
   readonly cryptography: Cryptography;
-  readonly access: Access;
+  readonly access: AccessControl;
   readonly authorizer: AclAuthorizer;
-  readonly passwords: Passwords;
+  readonly passwords: PasswordVerifier;
   readonly image: () => ClusterImage;
   readonly controller: Pick<ControllerAdminClient, 'alterSecurity' | 'for'>;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
@@ -61,7 +66,10 @@ export class SecurityAdmin {
   }
 
   /** Returns the cluster's credentials, ACLs, role members or quotas. Never send a credential's keys to a client. */
-  async describe<Asked extends Part>(caller: Caller, part: Asked): Promise<SecurityState[Asked]> {
+  async describe<Asked extends SecuritySection>(
+    caller: Caller,
+    part: Asked,
+  ): Promise<SecurityState[Asked]> {
     const { access, freshness, image } = this.#deps;
     access.check(caller, part === 'quotas' ? 'describeQuotas' : 'describeRights', 'cluster');
     await freshness.untilCurrent();
@@ -75,10 +83,10 @@ export class SecurityAdmin {
    */
   async alter(
     caller: Caller,
-    parts: readonly Part[],
+    parts: readonly SecuritySection[],
     decide: (state: SecurityState) => readonly SecurityChange[],
     changeId = '',
-    searched: SearchedPrincipals = [null],
+    searched: AclFilterPrincipals = [null],
   ): Promise<void> {
     const { access, freshness, image, controller, random } = this.#deps;
     for (const part of parts)
@@ -90,17 +98,17 @@ export class SecurityAdmin {
     checkCount(
       'changes',
       records.filter(({ kind }) => kind !== 'userDeletion').length,
-      CHANGES_MAX,
+      SECURITY_CHANGES_MAX,
     );
     // Whether this request must make older requests for the same principals fail if they are still
     // in flight. That applies even to an ACL deletion that matches nothing, because a delayed
     // request could otherwise create the ACL afterwards.
     const claims =
-      records.length > 0 || (searched.length > 0 && access.holdsOnCluster(caller, 'alterRights'));
+      records.length > 0 || (searched.length > 0 && access.hasClusterRight(caller, 'alterRights'));
     // If nothing changes, skip the controller, unless this may be a retry (it has a `changeId`). A
     // retry must still wait there until all brokers have applied the first attempt's change.
     if (!claims && changeId === '') return;
-    const id = changeId || base64(random.bytes(16));
+    const id = changeId || toBase64(random.bytes(16));
     const outcome = (claims ? controller.for(caller) : controller).alterSecurity(
       id,
       records,
@@ -154,14 +162,14 @@ export class SecurityAdmin {
     users: readonly string[],
     { credentials, roleMembers, acls, quotas }: SecurityState,
   ): SecurityChange[] {
-    for (const user of users) checkManaged(this.#deps.passwords, user);
+    for (const user of users) checkUserIsEditable(this.#deps.passwords, user);
     const principals = new Set(users.map((user) => `User:${user}`));
     const removals = [
       ...[...credentials.values(), ...roleMembers.values(), ...quotas.values()].filter(
         ({ user }) => user !== undefined && principals.has(`User:${user}`),
       ),
       ...[...acls.values()].filter(({ principal, deny }) => !deny && principals.has(principal)),
-    ].map(removalOf);
+    ].map(removalRecordOf);
     if (levelOf(this.#deps.image().features, METADATA_VERSION) < OWNERS_LEVEL) return removals;
     const deletions = users.map((user) => ({ kind: 'userDeletion', user, epoch: 0 }) as const);
     return [...removals, ...deletions.filter((one) => validateRecord(one) === undefined)];
@@ -179,7 +187,7 @@ export class SecurityAdmin {
       const topic = shareSettingsOf(image(), queue).deadLetterTopic;
       if (topic === '') return [];
       const owner = image().deadLetterOwners.get(queue);
-      const allowed = !owner || ownerMayWrite(access, owner, topic);
+      const allowed = !owner || deadLetterOwnerMayWrite(access, owner, topic);
       return { queue, topic, user: owner?.user ?? '', allowed };
     });
   }
@@ -190,8 +198,8 @@ export class SecurityAdmin {
    */
   async check(
     caller: Caller,
-    { user, roles, host, rights }: RightsQuestion,
-  ): Promise<{ readonly user: string; readonly verdicts: Verdict[] }> {
+    { user, roles, host, rights }: PermissionQuery,
+  ): Promise<{ readonly user: string; readonly verdicts: AclVerdict[] }> {
     const { access, authorizer, passwords, freshness } = this.#deps;
     const isOwn =
       ['', userOf(caller.principal)].includes(user) && roles.length === 0 && host === '';
@@ -208,7 +216,7 @@ export class SecurityAdmin {
       verdicts: rights.map((right) =>
         authorizer.verdict(
           isOwn ? caller : other,
-          parsed(() => parseRight(right)),
+          parseOrInvalidRequest(() => parseRight(right)),
         ),
       ),
     };

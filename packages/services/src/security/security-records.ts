@@ -20,8 +20,8 @@ import { validateRecord } from '@relevo/controller/records';
 import { validateMqttRule } from '@relevo/domain/mqtt-rules';
 import { z } from 'zod';
 import { canonicalHost } from '../core/caller.ts';
-import { base64 } from './passwords.ts';
-import type { Passwords } from './passwords.ts';
+import { toBase64 } from './passwords.ts';
+import type { PasswordVerifier } from './passwords.ts';
 
 export interface NewPassword {
   readonly user: string;
@@ -34,10 +34,10 @@ export interface NewPassword {
 const IP_ADDRESS = z.union([z.ipv4(), z.ipv6()]);
 const invalid = (why: string): ApiError => new ApiError('INVALID_REQUEST', why);
 
-export function passwordRecord(passwords: Passwords, wanted: NewPassword): SecurityRecord {
+export function passwordRecord(passwords: PasswordVerifier, wanted: NewPassword): SecurityRecord {
   const { user, iterations, salt, saltedPassword } = wanted;
   const unacceptable = (why: string): ApiError => new ApiError('UNACCEPTABLE_CREDENTIAL', why);
-  checkManaged(passwords, user);
+  checkUserIsEditable(passwords, user);
   const mechanism = mechanismNamed(wanted.mechanism);
   if (iterations < ITERATIONS_MIN || iterations > ITERATIONS_MAX) {
     throw unacceptable(`${iterations} iterations: use ${ITERATIONS_MIN} to ${ITERATIONS_MAX}`);
@@ -51,7 +51,7 @@ export function passwordRecord(passwords: Passwords, wanted: NewPassword): Secur
       user,
       mechanism,
       iterations,
-      salt: base64(salt),
+      salt: toBase64(salt),
       ...keys,
     },
     'UNACCEPTABLE_CREDENTIAL',
@@ -59,11 +59,11 @@ export function passwordRecord(passwords: Passwords, wanted: NewPassword): Secur
 }
 
 export function passwordRemoval(
-  passwords: Passwords,
+  passwords: PasswordVerifier,
   user: string,
   mechanism: string,
 ): SecurityRecord {
-  checkManaged(passwords, user);
+  checkUserIsEditable(passwords, user);
   const credential = passwords.find(user, mechanismNamed(mechanism));
   if (credential === undefined)
     throw new ApiError('RESOURCE_NOT_FOUND', `this user has no password for ${mechanism}`);
@@ -80,7 +80,7 @@ function mechanismNamed(name: string): ScramMechanism {
 }
 
 /** Throws if the API may not change this user: its name is reserved, or it is `admin` with a password from a file. */
-export function checkManaged(passwords: Passwords, user: string): void {
+export function checkUserIsEditable(passwords: PasswordVerifier, user: string): void {
   if (passwords.isAdmin(user)) {
     throw new ApiError(
       'UNACCEPTABLE_CREDENTIAL',
@@ -98,7 +98,9 @@ export function aclRecord(acl: PlainFields<Acl>, removed: boolean, mirror?: stri
   if (acl.type === 'cluster' && acl.name !== CLUSTER_NAME)
     throw invalid(`the name of the cluster in a rule must be ${CLUSTER_NAME}`);
   if (!acl.principal.includes(':')) throw invalid('the principal must be User:NAME or Role:NAME');
-  const record = parsed(() => SECURITY_RECORDS.accessRule.parse({ ...acl, removed, mirror }));
+  const record = parseOrInvalidRequest(() =>
+    SECURITY_RECORDS.accessRule.parse({ ...acl, removed, mirror }),
+  );
   valid(record);
   const problem = record.type === 'mqttTopic' ? validateMqttRule(record) : undefined;
   if (problem !== undefined) throw invalid(problem);
@@ -106,14 +108,14 @@ export function aclRecord(acl: PlainFields<Acl>, removed: boolean, mirror?: stri
 }
 
 /** Throws if the ACL's principal or host can never match a client. Requests in the Kafka protocol skip this check. */
-export function checkCanMatch({ principal, host }: PlainFields<Acl>): void {
+export function checkAclCanMatch({ principal, host }: PlainFields<Acl>): void {
   if (!/^(User|Role):./.test(principal) || principal === 'Role:*')
     throw invalid('the principal must be User:NAME, Role:NAME or User:*');
   if (host !== '*' && !IP_ADDRESS.safeParse(host).success)
     throw invalid('the host must be one IP address, or *');
 }
 
-export const memberRecord = ({ role, user }: RoleMember, removed: boolean): SecurityRecord =>
+export const roleMemberRecord = ({ role, user }: RoleMember, removed: boolean): SecurityRecord =>
   valid({ kind: 'roleMember', role, user, removed });
 
 /** Makes the metadata record that sets a quota, or removes it if `rate` is undefined. */
@@ -136,13 +138,16 @@ export function quotaRecord(
     rate: rate ?? '',
     removed: rate === undefined,
   };
-  return valid(parsed(() => SECURITY_RECORDS.clientQuota.parse(fields)));
+  return valid(parseOrInvalidRequest(() => SECURITY_RECORDS.clientQuota.parse(fields)));
 }
 
-export const removalOf = (record: SecurityRecord): SecurityRecord => ({ ...record, removed: true });
+export const removalRecordOf = (record: SecurityRecord): SecurityRecord => ({
+  ...record,
+  removed: true,
+});
 
 /** Turns the RangeError of a parser into INVALID_REQUEST. */
-export function parsed<Value>(parse: () => Value): Value {
+export function parseOrInvalidRequest<Value>(parse: () => Value): Value {
   try {
     return parse();
   } catch (error) {

@@ -10,12 +10,12 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import { hostClock, isSettled } from '@relevo/base/ports';
+import { hostClock, isWallClockSettled } from '@relevo/base/ports';
 import type { Ports, Principal, TimerHandle } from '@relevo/base/ports';
 import type { Credential } from '@relevo/controller/parts/security';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import type { Access } from '../core/access.ts';
-import type { Passwords } from './passwords.ts';
+import type { AccessControl } from '../core/access.ts';
+import type { PasswordVerifier } from './passwords.ts';
 
 const SWEEP_MS = 250;
 /**
@@ -38,26 +38,26 @@ export interface Login {
   readonly isTicket?: boolean;
 }
 
-export interface Session {
-  /** The session's principal. Pass this very object with each request, as `Access` uses it to find the session. */
+export interface AuthSession {
+  /** The session's principal. Pass this very object with each request, as `AccessControl` uses it to find the session. */
   readonly principal: Principal;
   /** Updates the session after its user has re-authenticated. */
   renew(login: Login): void;
   close(): void;
 }
 
-export interface SessionsDeps extends Pick<Ports, 'clock' | 'timers'> {
+export interface AuthSessionsDeps extends Pick<Ports, 'clock' | 'timers'> {
   readonly isBroker: boolean;
   /** Whether the cluster refuses clients because it is waiting to be restored from a backup. Default: false. */
   readonly awaitsRestore?: () => boolean;
-  readonly access: Access;
-  readonly passwords: Passwords;
+  readonly access: AccessControl;
+  readonly passwords: PasswordVerifier;
   readonly freshness: Pick<MetadataFreshness, 'isInformed' | 'isCurrent' | 'untilCurrent'>;
 }
 
-export class Sessions {
+export class AuthSessions {
   readonly #staleMs: number;
-  readonly #deps: SessionsDeps;
+  readonly #deps: AuthSessionsDeps;
   readonly #open = new Set<{ login: Login; readonly end: (reason: ApiError) => void }>();
   #timer: TimerHandle | undefined;
   /**
@@ -67,7 +67,7 @@ export class Sessions {
   #currentMs: number | undefined;
   #isAsking = false;
 
-  constructor(staleMs: number, deps: SessionsDeps) {
+  constructor(staleMs: number, deps: AuthSessionsDeps) {
     this.#staleMs = staleMs;
     this.#deps = deps;
   }
@@ -77,7 +77,7 @@ export class Sessions {
    * open, its credentials or a permission that it has used become invalid. Throws if the login is
    * already invalid.
    */
-  open(login: Login, end: (reason: ApiError) => void): Session {
+  open(login: Login, end: (reason: ApiError) => void): AuthSession {
     this.check(login);
     const { access } = this.#deps;
     const principal = { ...login.principal };
@@ -180,7 +180,7 @@ export class Sessions {
         'the user was deleted, or its password has changed',
       );
     }
-    const judge = isTicket === true && isSettled(clock) ? clock : hostClock(clock);
+    const judge = isTicket === true && isWallClockSettled(clock) ? clock : hostClock(clock);
     if (expiresMs !== undefined && judge.wallMs() >= expiresMs) {
       return new ApiError('SASL_AUTHENTICATION_FAILED', 'the token has expired: get a new one');
     }

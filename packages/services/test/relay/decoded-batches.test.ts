@@ -5,8 +5,8 @@ import { RecordCursor } from '@relevo/record/records';
 import { fetchedPartition } from '@relevo/rpc/gen/client/fetch';
 import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
-import { sizeOf } from '#compiled/relay/consumed-messages';
-import { BatchDecoder, plainRecord } from '#compiled/relay/decoded-batches';
+import { maxEncodedSize } from '#compiled/relay/consumed-messages';
+import { BatchDecoder, recordAtCursor } from '#compiled/relay/decoded-batches';
 import { expect, test } from 'vitest';
 
 const timers = { soon: (run: () => void) => void setImmediate(run) } as unknown as Timers;
@@ -16,9 +16,9 @@ test('headers are decoded only until the record is too large for any message', (
   builder.append(null, null, Array(700_000).fill(['', null]), 0);
   const cursor = new RecordCursor(builder.build({}, crc32c));
   cursor.next();
-  const record = plainRecord(cursor, { partition: 0, leaderEpoch: 0 });
+  const record = recordAtCursor(cursor, { partition: 0, leaderEpoch: 0 });
   expect(record.headers.length).toBeLessThan(700_000);
-  expect(sizeOf(record)).toBeGreaterThan(RPC_MESSAGE_BYTES_MAX);
+  expect(maxEncodedSize(record)).toBeGreaterThan(RPC_MESSAGE_BYTES_MAX);
 });
 
 test('an uncompressed batch of very many records is decoded in parts', async () => {

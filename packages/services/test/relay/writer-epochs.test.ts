@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto';
-import { WriterEpochs } from '#compiled/relay/writer-epochs';
+import { WriterFencing } from '#compiled/relay/writer-epochs';
 import { expect, test } from 'vitest';
 
 function leader() {
-  const epochs = new WriterEpochs({ bytes: randomBytes });
+  const epochs = new WriterFencing({ bytes: randomBytes });
   const old = { writers: [['lamp', 1]], guard: epochs.admit({ writers: [], guard: '' }, 0) };
   expect(epochs.admit(old, 0)).toBeUndefined();
   return { epochs, old };

@@ -6,9 +6,9 @@ import { replay } from '@relevo/controller/replay';
 import { CryptoRandom, NodeTimers, SystemClock } from '@relevo/runtime/clock';
 import { PromMetrics } from '@relevo/runtime/metrics';
 import { AclAuthorizer } from '#compiled/security/acl-authorizer';
-import { Audit } from '#compiled/security/audit';
-import { Quotas } from '#compiled/security/quotas';
-import { aclRecord, memberRecord, quotaRecord } from '#compiled/security/security-records';
+import { AuditLog } from '#compiled/security/audit';
+import { ClientQuotas } from '#compiled/security/quotas';
+import { aclRecord, roleMemberRecord, quotaRecord } from '#compiled/security/security-records';
 import { expect, test } from 'vitest';
 
 const RATE = 'producer_byte_rate';
@@ -46,7 +46,7 @@ function readers(topic: string, ...records) {
 
 test('a role allows, denies and makes super users', () => {
   const [staff, root] = ['staff', 'root'].map((role) =>
-    memberRecord({ role, user: 'anna' }, false),
+    roleMemberRecord({ role, user: 'anna' }, false),
   );
   const denied = [
     rule('User:*', 'orders'),
@@ -83,7 +83,7 @@ test('only a rule that names the audit log opens it', () => {
 
 function quotasWith(records, clock = { monotonicMs: () => 0 }) {
   const image = imageOf(records);
-  return new Quotas({
+  return new ClientQuotas({
     stateBudgets: new StateBudgets(100_000),
     image: () => image,
     clock,
@@ -125,7 +125,7 @@ function newAudit() {
   const ports = { clock: new SystemClock(), timers: new NodeTimers(), random: new CryptoRandom() };
   return {
     events,
-    audit: new Audit(1, { ...ports, isOn: () => true, write: (event) => events.push(event) }),
+    audit: new AuditLog(1, { ...ports, isOn: () => true, write: (event) => events.push(event) }),
   };
 }
 

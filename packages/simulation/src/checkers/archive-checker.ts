@@ -9,17 +9,17 @@ import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { hasRemotePart, pointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer, PointChange } from '@relevo/controller/parts/archive';
-import { listsRewound, rewindsOf } from '@relevo/controller/mirrors/rewinds';
-import { labelOf, lastRestoreOf } from '@relevo/controller/metadata/topic-image';
+import { manifestListsRewound, rewindsOf } from '@relevo/controller/mirrors/rewinds';
+import { topicLabelOf, lastRestoreOf } from '@relevo/controller/metadata/topic-image';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';
 import { baseOffsetAt, nextOffsetAt, readBatchHeader } from '@relevo/record/batch-header';
 import { decodeControlBatch } from '@relevo/record/control-batch';
 import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { SimulatedStore, StoreRequest } from '../world/simulated-store.ts';
 import type { World } from '../world/world.ts';
-import { BucketWalk, originalOf, redactedCopies } from './bucket.ts';
-import { difference, lastValues, visibleRecords } from './commits.ts';
-import type { Commit, PlainRecord } from './commits.ts';
+import { ArchiveWalker, originalObjectKey, redactedCopies } from './bucket.ts';
+import { firstDifference, lastValuesByKey, visibleRecords } from './commits.ts';
+import type { CommittedBatch, PlainRecord } from './commits.ts';
 import { decodeBatch } from './log-recorder.ts';
 import type { PartitionChecker } from './partition-checker.ts';
 
@@ -38,7 +38,7 @@ export interface ModelPartition extends PartitionBackup {
   readonly batches: readonly Uint8Array[];
 }
 
-export interface ModelPoint {
+export interface ModelRestorePoint {
   readonly id: string;
   /** True if the restore point lists stale partitions, whose backups are older than the point itself. */
   readonly isPartial: boolean;
@@ -54,7 +54,7 @@ type Roots = Map<string, ReadonlySet<string>>;
 
 export class ArchiveChecker {
   /** All restore points that the metadata has ever listed, by id. */
-  readonly points: Map<string, ModelPoint> = new Map();
+  readonly points: Map<string, ModelRestorePoint> = new Map();
   readonly store: SimulatedStore;
   readonly #world: World;
   readonly #clusters = new Map<Watched, Roots>();
@@ -84,7 +84,7 @@ export class ArchiveChecker {
   }
 
   /** Lists the keys of the cluster's objects that garbage collection should have deleted. */
-  garbage({ image }: Watched): string[] {
+  uncollectedObjects({ image }: Watched): string[] {
     const roundOf = (key: string): number => Number(key.split('-').at(-2));
     const heartbeat = this.store
       .keys(`${image.archive?.generation}/heartbeats/`)
@@ -102,8 +102,8 @@ export class ArchiveChecker {
   }
 
   /** Lists the pins that failed restores left behind. A pin protects a restore point's objects from deletion. */
-  strayPins({ image: { archive } }: Watched): string[] {
-    const walk = new BucketWalk(this.store);
+  leakedPins({ image: { archive } }: Watched): string[] {
+    const walk = new ArchiveWalker(this.store);
     return this.store
       .keys(`pins/${archive?.generation}`)
       .filter((key) => walk.pin(key).point?.id !== archive?.restoredFrom);
@@ -111,7 +111,7 @@ export class ArchiveChecker {
 
   #rootOf(key: string): string | undefined {
     for (const roots of [...this.#clusters.values(), this.#pins])
-      for (const [name, keys] of roots) if (keys.has(originalOf(key))) return name;
+      for (const [name, keys] of roots) if (keys.has(originalObjectKey(key))) return name;
     return undefined;
   }
 
@@ -139,7 +139,9 @@ export class ArchiveChecker {
       for (const cluster of this.#clusters.keys()) this.#imageChanged(cluster, cluster.image);
     } else if (operation === 'delete') {
       const root = this.#rootOf(key);
-      const hasCopy = redactedCopies(this.store, originalOf(key)).some((copy) => copy !== key);
+      const hasCopy = redactedCopies(this.store, originalObjectKey(key)).some(
+        (copy) => copy !== key,
+      );
       if (root !== undefined && !hasCopy)
         throw new Error(`B3: ${host} deletes ${key}, which ${root} needs`);
       this.#world.count('archive: objects deleted');
@@ -148,7 +150,7 @@ export class ArchiveChecker {
 
   /** Records which objects a new pin protects. A pin keeps a restore point's data while it is being restored. */
   #pinned(key: string): void {
-    const walk = new BucketWalk(this.store);
+    const walk = new ArchiveWalker(this.store);
     const head = walk.pin(key);
     if (!this.store.objects.has(`${head.point?.generation}/points/${head.point?.id}`)) return;
     for (const backup of walk.partitions(head)) walk.blocks(backup);
@@ -159,8 +161,8 @@ export class ArchiveChecker {
     const { archive, storedTopics, pointers, points } = cluster.image;
     const before = this.#clusters.get(cluster);
     const roots: Roots = new Map();
-    const add = (name: string, check: (walk: BucketWalk) => void): void => {
-      const walk = new BucketWalk(this.store);
+    const add = (name: string, check: (walk: ArchiveWalker) => void): void => {
+      const walk = new ArchiveWalker(this.store);
       if (before?.has(name) !== true) check(walk);
       roots.set(name, before?.get(name) ?? walk.keys);
     };
@@ -177,7 +179,7 @@ export class ArchiveChecker {
             pointer.endOffset < Math.min(was.endOffset, ...cuts))
         )
           throw new Error(
-            `B1: the pointer of ${partitionName(labelOf(topic), partition)} goes back`,
+            `B1: the pointer of ${partitionName(topicLabelOf(topic), partition)} goes back`,
           );
         add(`pointer ${pointer.version} of ${topic.id}/${partition}`, (walk) =>
           this.#checkPointer(cluster, walk, topic, partition, pointer),
@@ -196,7 +198,7 @@ export class ArchiveChecker {
 
   #checkPointer(
     cluster: Watched,
-    walk: BucketWalk,
+    walk: ArchiveWalker,
     topic: StoredTopic,
     partition: number,
     pointer: ArchivePointer,
@@ -219,11 +221,11 @@ export class ArchiveChecker {
     }
     if (pointer.manifest === undefined) return;
     const isCompacted = topic.config.get('cleanup.policy')?.includes('compact') === true;
-    const what = `the upload of ${partitionName(labelOf(topic), partition)}`;
+    const what = `the upload of ${partitionName(topicLabelOf(topic), partition)}`;
     const stored = walk.batches(pointer);
     // Skip the comparison if an operator has truncated the log since the upload. The object store
     // keeps the truncated records until the next leader replaces the upload.
-    if (listsRewound(pointer)) return;
+    if (manifestListsRewound(pointer)) return;
     checkCopy(what, stored, below(partitions.commits(at), pointer.endOffset), {
       ...pointer,
       isCompacted,
@@ -233,11 +235,11 @@ export class ArchiveChecker {
   }
 
   #checkPoint({ image, monitor }: Watched, { id, head }: PointChange): void {
-    const walk = new BucketWalk(this.store);
+    const walk = new ArchiveWalker(this.store);
     const stale = walk.head(head).point?.stalePartitions ?? [];
     let newest = { atMs: -Infinity, name: '' };
     let lacking = { atMs: Infinity, name: '' };
-    const note = (name: string, commits: readonly Commit[], count: number): void => {
+    const note = (name: string, commits: readonly CommittedBatch[], count: number): void => {
       const [last, next] = [commits[count - 1], commits[count]];
       if (last !== undefined && last.atMs > newest.atMs) newest = { ...last, name };
       if (next !== undefined && next.atMs < lacking.atMs) lacking = { ...next, name };
@@ -283,7 +285,7 @@ export class ArchiveChecker {
   }
 }
 
-const below = (commits: readonly Commit[], end: number): Uint8Array[] =>
+const below = (commits: readonly CommittedBatch[], end: number): Uint8Array[] =>
   commits.map(({ batch }) => batch).filter((batch) => baseOffsetAt(batch) < end);
 
 /** Throws unless the uploaded batches equal the committed ones. With compaction, only each key's last value counts. */
@@ -307,8 +309,8 @@ function checkCopy(
   const expected = committed.filter((batch) => nextOffsetAt(batch) > startOffset);
   if (isCompacted) {
     const valuesOf = (batches: readonly Uint8Array[]): PlainRecord[] =>
-      lastValues(visibleRecords(batches, decided));
-    const found = difference(valuesOf(stored), valuesOf(expected));
+      lastValuesByKey(visibleRecords(batches, decided));
+    const found = firstDifference(valuesOf(stored), valuesOf(expected));
     if (found !== undefined) throw new Error(`wrong-upload: ${what} ${found}`);
     return;
   }
@@ -323,7 +325,7 @@ function checkCopy(
  * Returns the ids of the producers whose first transaction marker at or after offset `end` is a
  * commit. Compaction may already treat their records below `end` as committed.
  */
-function committedLater(commits: readonly Commit[], end: number): Set<number> {
+function committedLater(commits: readonly CommittedBatch[], end: number): Set<number> {
   const producers = new Set<number>();
   for (const { batch } of commits.toReversed()) {
     const { baseOffset, isControl, producerId, recordCount } = readBatchHeader(batch);

@@ -29,14 +29,14 @@ export const redactedCopies = (store: SimulatedStore, key: string): string[] =>
   key.includes('/tails/') ? store.keys(`${key.replace('/tails/', '/redacted/')}/`) : [];
 
 /** Maps the key of a derived object, such as an index or a redacted copy, to the key of its original. */
-export const originalOf = (key: string): string =>
+export const originalObjectKey = (key: string): string =>
   key
     .replace('/indexes/', '/ranges/')
     .replace(/-spare-\d+\/.*/, '')
     .replace(/\/redacted\/(.+)\/\d+$/, '/tails/$1');
 
 /** Follows the references between archive objects. It throws if an object is missing or damaged. */
-export class BucketWalk {
+export class ArchiveWalker {
   /** The keys of all stored objects that were read or found to be referenced so far. */
   readonly keys: Set<string> = new Set();
   readonly #store: SimulatedStore;

@@ -5,7 +5,7 @@ import { BATCH_OVERHEAD, readBatchHeader } from '@relevo/record/batch-header';
 import { decodeControlBatch } from '@relevo/record/control-batch';
 import { decodeRecords } from '@relevo/record/records';
 
-export interface Commit {
+export interface CommittedBatch {
   readonly batch: Uint8Array;
   /** When the high watermark passed this batch. */
   readonly atMs: number;
@@ -26,7 +26,7 @@ const COMPRESSION_MASK = 7;
 const decoded = new WeakMap<Uint8Array, readonly PlainRecord[]>();
 
 /** Decodes bytes as Latin-1, because UTF-8 would map different binary keys of internal topics to one string. */
-export const textOf = (bytes: Uint8Array | null): string | null =>
+export const decodeLatin1 = (bytes: Uint8Array | null): string | null =>
   bytes && Buffer.from(bytes).toString('latin1');
 
 export function recordsIn(batch: Uint8Array): readonly PlainRecord[] {
@@ -35,8 +35,8 @@ export function recordsIn(batch: Uint8Array): readonly PlainRecord[] {
     decodeRecords(uncompressed(batch)).map(({ offset, timestamp, key, value }) => ({
       offset,
       timestamp,
-      key: textOf(key),
-      value: textOf(value),
+      key: decodeLatin1(key),
+      value: decodeLatin1(value),
     }));
   decoded.set(batch, records);
   return records;
@@ -60,13 +60,13 @@ export function visibleRecords(
 }
 
 /** What compaction must keep: the last record of each key, unless that is a tombstone. */
-export const lastValues = (records: readonly PlainRecord[]): PlainRecord[] =>
+export const lastValuesByKey = (records: readonly PlainRecord[]): PlainRecord[] =>
   [...new Map(records.map((record) => [record.key, record])).values()]
     .filter(({ value }) => value !== null)
     .sort((one, other) => one.offset - other.offset);
 
 /** Describes the first difference, if there is one. */
-export function difference(
+export function firstDifference(
   found: readonly PlainRecord[],
   expected: readonly PlainRecord[],
 ): string | undefined {

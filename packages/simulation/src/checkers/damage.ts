@@ -3,11 +3,11 @@ import { defined } from '@relevo/base/assert';
 import { utf8Decode } from '@relevo/base/bytes';
 import type { ReplicaOnDisk } from './replica-checker.ts';
 
-export class Damage {
+export class DamageTracker {
   /** The damaged nodes that run on an older copy of their disk. */
   readonly olderCopies: Set<number> = new Set();
   /** The ids of nodes whose files may be corrupt, as opposed to nodes that were wiped or only got I/O errors. */
-  readonly injured: Set<number> = new Set();
+  readonly corruptedNodes: Set<number> = new Set();
   readonly #nodes: number[] = [];
 
   has(id: number): boolean {
@@ -15,7 +15,7 @@ export class Damage {
   }
 
   /** Picks the node to damage: `wanted`, or an already damaged one if `nodesMax` nodes are damaged. */
-  target(wanted: number, nodesMax = 1): number {
+  pickNode(wanted: number, nodesMax = 1): number {
     if (this.has(wanted) || this.#nodes.length < nodesMax) return wanted;
     return defined(this.#nodes[wanted % nodesMax], 'a damaged node');
   }
@@ -24,9 +24,9 @@ export class Damage {
     if (!this.has(id)) this.#nodes.push(id);
   }
 
-  injure(id: number): void {
+  markCorrupted(id: number): void {
     this.add(id);
-    this.injured.add(id);
+    this.corruptedNodes.add(id);
   }
 
   wiped(id: number): void {
@@ -35,10 +35,10 @@ export class Damage {
   }
 
   /** Whether the checks skip a replica because its disk was damaged, or was wiped and is not registered again yet. */
-  excuses({ broker, disk, dataDir }: ReplicaOnDisk, registeredDirectory: string): boolean {
+  isExempt({ broker, disk, dataDir }: ReplicaOnDisk, registeredDirectory: string): boolean {
     if (!this.has(broker)) return false;
     const file = disk.lookup(`${dataDir}/meta.properties`);
-    if (this.injured.has(broker) || file?.kind !== 'file') return true;
+    if (this.corruptedNodes.has(broker) || file?.kind !== 'file') return true;
     return !utf8Decode(file.visible.view()).includes(registeredDirectory);
   }
 }

@@ -7,22 +7,22 @@ import { JournalReader, journalNumber } from '@relevo/log/journal/journal-reader
 import { BATCH_OVERHEAD, sizeInBytesAt } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import { verifyCrc } from '@relevo/record/validate';
-import type { DirectoryNode, GrowingBytes } from '../world/disk-image.ts';
-import { partsOf } from '../world/disk-paths.ts';
+import type { DirectoryNode, GrowableBytes } from '../world/disk-image.ts';
+import { pathSegments } from '../world/disk-paths.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
 
 /** The byte position up to which a file has been parsed. */
 interface Progress {
-  readonly file: GrowingBytes;
+  readonly file: GrowableBytes;
   readonly rewrites: number;
   position: number;
 }
 
-const segments = new WeakMap<GrowingBytes, Progress & { readonly batches: Uint8Array[] }>();
+const segments = new WeakMap<GrowableBytes, Progress & { readonly batches: Uint8Array[] }>();
 const journals = new WeakMap<DirectoryNode, { reader: JournalReader; read: Progress[] }>();
 
 export function durableDirectory(disk: SimulatedDisk, path: string): DirectoryNode | undefined {
-  const node = disk.image.durable(partsOf(path));
+  const node = disk.image.durable(pathSegments(path));
   return node?.kind === 'directory' ? node : undefined;
 }
 
@@ -38,8 +38,8 @@ export function durableText(
 export function numberedFiles(
   directory: DirectoryNode | undefined,
   numberOf: (name: string) => number | undefined,
-): [number, GrowingBytes][] {
-  const found: [number, GrowingBytes][] = [];
+): [number, GrowableBytes][] {
+  const found: [number, GrowableBytes][] = [];
   for (const [name, node] of directory?.durable ?? []) {
     const number = numberOf(name);
     if (node.kind === 'file' && number !== undefined) found.push([number, node.durable]);
@@ -48,7 +48,7 @@ export function numberedFiles(
 }
 
 /** Returns a parser for `numberedFiles` that reads the offset from file names with this suffix. */
-export const offsetBefore =
+export const offsetFileNameParser =
   (suffix: string) =>
   (name: string): number | undefined =>
     name.endsWith(suffix) ? Number.parseInt(name, 10) : undefined;
@@ -65,7 +65,7 @@ export function* validBatches(bytes: Uint8Array): Generator<Uint8Array> {
 }
 
 /** The valid batches of a segment, and the position after them. */
-export function readSegment(file: GrowingBytes): {
+export function readSegment(file: GrowableBytes): {
   readonly batches: readonly Uint8Array[];
   readonly position: number;
 } {
@@ -101,4 +101,4 @@ export function durableJournal(root: DirectoryNode): JournalReader {
   return journal.reader;
 }
 
-const unread = (file: GrowingBytes): Progress => ({ file, rewrites: file.rewrites, position: 0 });
+const unread = (file: GrowableBytes): Progress => ({ file, rewrites: file.rewrites, position: 0 });

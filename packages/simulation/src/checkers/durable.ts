@@ -15,11 +15,11 @@ import {
   TRUNCATION_FILE,
   parsePartitionName,
 } from '@relevo/log/files/file-names';
-import { digestDirectory } from '@relevo/log/files/partition-directory';
+import { hashedDirectoryName } from '@relevo/log/files/partition-directory';
 import type { Entry } from '@relevo/log/journal/entries';
 import { endOf } from '@relevo/log/journal/journal-reader';
 import { baseOffsetAt, leaderEpochAt, nextOffsetAt } from '@relevo/record/batch-header';
-import { GrowingBytes } from '../world/disk-image.ts';
+import { GrowableBytes } from '../world/disk-image.ts';
 import type { DirectoryNode } from '../world/disk-image.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
 import {
@@ -27,11 +27,11 @@ import {
   durableJournal,
   durableText,
   numberedFiles,
-  offsetBefore,
+  offsetFileNameParser,
   readSegment,
   validBatches,
 } from './durable-files.ts';
-import { directoryOf } from './replica-checker.ts';
+import { replicaDirectoryOf } from './replica-checker.ts';
 import type { ReplicaOnDisk } from './replica-checker.ts';
 
 interface DurableLog {
@@ -59,21 +59,21 @@ interface Replay {
   position: number;
 }
 
-const NO_FILE = new GrowingBytes();
+const NO_FILE = new GrowableBytes();
 /** Caches, for each list of batches, how many leading batches were found to have contiguous offsets. */
 const gapless = new WeakMap<readonly Uint8Array[], number>();
 const digestDirectories = new Map<string, string>();
-const replays = new WeakMap<GrowingBytes | readonly Entry[], Replay>();
+const replays = new WeakMap<GrowableBytes | readonly Entry[], Replay>();
 
 /** Whether a restart would recover the batch with this header, unless retention or compaction has removed it. */
-export function holdsBatch(
+export function isBatchDurable(
   { disk, dataDir }: ReplicaOnDisk,
   { name, topicId, deletedEnd = 0 }: CheckedLog,
   header: Uint8Array,
 ): boolean {
   // An operator's truncation may be halfway through deleting this log's files. Then treat the log
   // as empty, which is acceptable only for batches that were deleted or tiered anyway.
-  const directory = durableDirectory(disk, directoryOf(dataDir, name));
+  const directory = durableDirectory(disk, replicaDirectoryOf(dataDir, name));
   if (durableText(directory, REWIND_FILE)?.includes('emptying') === true)
     return baseOffsetAt(header) < deletedEnd;
   const log = durablePartition(disk, dataDir, name);
@@ -89,7 +89,7 @@ export function holdsBatch(
 }
 
 /** The offset at which the log would end after a restart. */
-export const durableEnd = (disk: SimulatedDisk, dataDir: string, name: string): number =>
+export const durableEndOffset = (disk: SimulatedDisk, dataDir: string, name: string): number =>
   durablePartition(disk, dataDir, name)?.end ?? 0;
 
 /** Reads a log's synced batches. Ignores segments below `logStart`, which a power cut may have undeleted. */
@@ -98,7 +98,7 @@ export function durableLog(
   logStart: number,
   entries: readonly Entry[] = [],
 ): DurableLog {
-  const segments = numberedFiles(directory, offsetBefore(LOG_SUFFIX)).filter(
+  const segments = numberedFiles(directory, offsetFileNameParser(LOG_SUFFIX)).filter(
     (_, at, all) => (all[at + 1]?.[0] ?? Infinity) > logStart,
   );
   const gaps = /gaps below (\d+)/.exec(durableText(directory, COMPACTION_FILE) ?? '');
@@ -115,10 +115,10 @@ function durablePartition(
   const { topic, partition } = defined(parsePartitionName(name), 'the name of a partition');
   const journaled = durableJournal(root).logs.get(name);
   // A topic whose name differs from another only in case has a directory named by a digest.
-  const digest = digestDirectories.get(name) ?? digestDirectory(topic, partition);
+  const digest = digestDirectories.get(name) ?? hashedDirectoryName(topic, partition);
   digestDirectories.set(name, digest);
   const directory =
-    durableDirectory(disk, directoryOf(dataDir, name)) ??
+    durableDirectory(disk, replicaDirectoryOf(dataDir, name)) ??
     durableDirectory(disk, `${dataDir}/${digest}`);
   if (directory === undefined) {
     if (journaled?.isJournalBacked !== true) return undefined;
@@ -139,7 +139,7 @@ function durablePartition(
 }
 
 function joined(
-  segments: readonly (readonly [base: number, file: GrowingBytes])[],
+  segments: readonly (readonly [base: number, file: GrowableBytes])[],
   entries: readonly Entry[],
   compactedBelow: number,
 ): DurableLog {
@@ -172,7 +172,7 @@ function joined(
 /** Returns the valid batches that a segment has once the write-ahead journal is replayed onto it. */
 function replayed(
   base: number,
-  file: GrowingBytes,
+  file: GrowableBytes,
   entries: readonly Entry[],
 ): readonly Uint8Array[] {
   const { batches, position } = readSegment(file);
@@ -206,8 +206,8 @@ function replayed(
 }
 
 /** Replays journal entries onto a copy of a segment, for the rare case that they do not simply append to it. */
-function filledIn(file: GrowingBytes, entries: readonly Entry[]): Uint8Array[] {
-  const copy = new GrowingBytes();
+function filledIn(file: GrowableBytes, entries: readonly Entry[]): Uint8Array[] {
+  const copy = new GrowableBytes();
   copy.copyFrom(file);
   for (const { position, records } of entries) {
     const present = file.view(position, position + records.length);

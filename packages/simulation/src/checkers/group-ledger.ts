@@ -11,14 +11,14 @@ export interface NumberedRecord {
   readonly number: number;
 }
 
-export interface Owner {
+export interface PartitionOwner {
   readonly member: string;
   /** The member epoch in which the member got the partition. */
   readonly epoch: number;
 }
 
 interface PartitionLedger {
-  owner: Owner | undefined;
+  owner: PartitionOwner | undefined;
   /** All records below this offset were processed. */
   doneBelow: number;
   /** The offsets above `doneBelow` that were already processed. */
@@ -27,7 +27,7 @@ interface PartitionLedger {
   confirmed: number;
 }
 
-export class GroupLedger {
+export class GroupDeliveryChecker {
   readonly #partitions = new Map<number, PartitionLedger>();
   /** Records are numbered per key. This maps each key to the number up to which all were processed. */
   readonly #numbers = new Map<string, number>();
@@ -40,12 +40,12 @@ export class GroupLedger {
   }
 
   /** The number of records that were delivered to group members. */
-  get handed(): number {
+  get deliveredCount(): number {
     return this.#handed;
   }
 
   /** The number of deliveries of records that had already been processed. */
-  get repeated(): number {
+  get redeliveredCount(): number {
     return this.#repeated;
   }
 
@@ -54,7 +54,7 @@ export class GroupLedger {
   }
 
   /** A member starts to process a record. */
-  got(owner: Owner, { partition, offset, key, number }: NumberedRecord): void {
+  noteDelivery(owner: PartitionOwner, { partition, offset, key, number }: NumberedRecord): void {
     this.#handed++;
     const ledger = this.#of(partition);
     const { owner: last } = ledger;

@@ -5,7 +5,7 @@
 
 export type SendOutcome = 'pending' | 'acknowledged' | 'unknown' | 'failed';
 
-export interface Sent {
+export interface SentRecord {
   readonly producer: string;
   readonly partition: number;
   /** The position of this send among its producer's sends to the partition. */
@@ -20,13 +20,13 @@ export interface Sent {
   reason: string;
 }
 
-export interface Read {
+export interface ReadRecord {
   readonly partition: number;
   readonly offset: number;
   readonly value: string;
 }
 
-export interface Gap {
+export interface OffsetGap {
   readonly partition: number;
   readonly from: number;
   readonly to: number;
@@ -61,19 +61,19 @@ export interface Anomaly {
   readonly text: string;
 }
 
-export class History {
-  readonly #sent: Map<string, Sent> = new Map();
+export class ClientHistory {
+  readonly #sent: Map<string, SentRecord> = new Map();
   readonly #sequences: Map<string, number> = new Map();
-  readonly #reads: Map<string, Read[]> = new Map();
-  readonly #gaps: Map<string, Gap[]> = new Map();
+  readonly #reads: Map<string, ReadRecord[]> = new Map();
+  readonly #gaps: Map<string, OffsetGap[]> = new Map();
 
   /** Call this when sending, before the outcome is known. */
-  send(producer: string, partition: number, value: string): Sent {
+  send(producer: string, partition: number, value: string): SentRecord {
     if (this.#sent.has(value)) throw new Error(`the value "${value}" was already sent`);
     const key = `${producer} ${partition}`;
     const sequence = this.#sequences.get(key) ?? 0;
     this.#sequences.set(key, sequence + 1);
-    const sent: Sent = {
+    const sent: SentRecord = {
       producer,
       partition,
       sequence,
@@ -87,7 +87,7 @@ export class History {
     return sent;
   }
 
-  read(consumer: string, read: Read): void {
+  read(consumer: string, read: ReadRecord): void {
     const reads = this.#reads.get(consumer);
     if (reads === undefined) this.#reads.set(consumer, [read]);
     else reads.push(read);
@@ -96,13 +96,13 @@ export class History {
   /**
    * A consumer was told that the offsets from `from` up to `to` were deleted before it read them.
    */
-  gap(consumer: string, gap: Gap): void {
+  gap(consumer: string, gap: OffsetGap): void {
     const gaps = this.#gaps.get(consumer);
     if (gaps === undefined) this.#gaps.set(consumer, [gap]);
     else gaps.push(gap);
   }
 
-  get sent(): readonly Sent[] {
+  get sent(): readonly SentRecord[] {
     return [...this.#sent.values()];
   }
 
@@ -110,7 +110,7 @@ export class History {
     return this.sent.filter((sent) => sent.outcome === outcome).length;
   }
 
-  readsOf(consumer: string): readonly Read[] {
+  readsOf(consumer: string): readonly ReadRecord[] {
     return this.#reads.get(consumer) ?? [];
   }
 
@@ -143,9 +143,9 @@ export class History {
   }
 
   /** Compares the reads of all consumers with each other and with the sends. */
-  #checkReads(found: Found): Map<string, Read> {
+  #checkReads(found: Found): Map<string, ReadRecord> {
     const byOffset = new Map<string, string>();
-    const byValue = new Map<string, Read>();
+    const byValue = new Map<string, ReadRecord>();
     for (const [consumer, reads] of this.#reads) {
       for (const read of reads) {
         const place = `${read.partition}@${read.offset}`;
@@ -172,7 +172,7 @@ export class History {
     return byValue;
   }
 
-  #checkRead(read: Read, consumer: string, found: Found): void {
+  #checkRead(read: ReadRecord, consumer: string, found: Found): void {
     const sent = this.#sent.get(read.value);
     const where = `read at ${read.partition}@${read.offset} by ${consumer}`;
     if (sent === undefined) found('phantom', `"${read.value}" ${where}`);
@@ -218,8 +218,8 @@ export class History {
     }
   }
 
-  #checkOrder(values: ReadonlyMap<string, Read>, found: Found): void {
-    const last = new Map<string, { sent: Sent; offset: number }>();
+  #checkOrder(values: ReadonlyMap<string, ReadRecord>, found: Found): void {
+    const last = new Map<string, { sent: SentRecord; offset: number }>();
     for (const sent of this.#sent.values()) {
       const read = values.get(sent.value);
       if (read === undefined) continue;
@@ -236,7 +236,7 @@ export class History {
   }
 
   #checkEpochs(found: Found): void {
-    const partitions = new Map<number, Sent[]>();
+    const partitions = new Map<number, SentRecord[]>();
     for (const sent of this.#sent.values()) {
       if (sent.offset < 0) continue;
       const list = partitions.get(sent.partition);
@@ -245,7 +245,7 @@ export class History {
     }
     for (const list of partitions.values()) {
       list.sort((a, b) => a.offset - b.offset);
-      let latest: Sent | undefined;
+      let latest: SentRecord | undefined;
       for (const [at, sent] of list.entries()) {
         const before = list[at - 1];
         if (before?.offset === sent.offset) {
@@ -263,7 +263,7 @@ export class History {
 
 type Found = (kind: AnomalyKind, text: string) => void;
 
-function describe(sent: Sent): string {
+function describe(sent: SentRecord): string {
   const { value, producer, partition, sequence, outcome, offset, leaderEpoch, reason } = sent;
   const place = offset >= 0 ? ` at ${partition}@${offset} in epoch ${leaderEpoch}` : '';
   const why = reason === '' ? '' : ` (${reason})`;

@@ -5,7 +5,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { imageHash } from '@relevo/controller/metadata/image-hash';
 import { regressionsOf, violationsOf } from '@relevo/controller/metadata/invariants';
 import { topicSettings } from '@relevo/controller/settings/topic-config';
-import { labelOf } from '@relevo/controller/metadata/topic-image';
+import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 
 export class ImageChecker {
   /** The newest cluster metadata that any node has applied. */
@@ -43,7 +43,7 @@ export class ImageChecker {
     }
     for (const topic of image.storedTopics.values()) {
       const { partitions, config } = topic;
-      const name = labelOf(topic);
+      const name = topicLabelOf(topic);
       if (topicSettings(config).uncleanLeaderElectionEnable) continue;
       const number = partitions.findIndex(({ uncleanEpoch }) => uncleanEpoch >= 0);
       if (number >= 0)

@@ -8,19 +8,22 @@
 const SIGNAL_WITHIN_MS = 2_500;
 
 /** One call of a handler. */
-export interface KeyRun {
+export interface HandlerCall {
   readonly host: string;
   readonly key: string;
   readonly offset: number;
   readonly signal: AbortSignal;
 }
 
-export class KeyHolders {
+export class KeyExclusionChecker {
   /** For each process whose event loop is blocked again and again, the length of one block. */
   readonly blockMs: Map<string, number> = new Map();
   readonly #nowMs: () => number;
   /** The running handlers. Those that must stop have the time by which their signal must fire. */
-  readonly #runs = new Map<KeyRun, { readonly byMs: number; readonly why: string } | undefined>();
+  readonly #runs = new Map<
+    HandlerCall,
+    { readonly byMs: number; readonly why: string } | undefined
+  >();
   readonly #anomalies: string[] = [];
 
   constructor(nowMs: () => number) {
@@ -28,7 +31,7 @@ export class KeyHolders {
   }
 
   /** Notes that a handler starts. Returns a function to call when it ends. */
-  started(run: KeyRun): () => void {
+  started(run: HandlerCall): () => void {
     for (const other of this.#runs.keys()) {
       if (other.key !== run.key || other.signal.aborted) continue;
       this.#mustStop(other, 0, `S8 two-workers: ${run.host} has started job ${run.offset}`);
@@ -56,14 +59,14 @@ export class KeyHolders {
     return [...this.#anomalies, ...[...this.#runs.keys()].flatMap((run) => this.#lateness(run))];
   }
 
-  #mustStop(run: KeyRun, withinMs: number, what: string): void {
+  #mustStop(run: HandlerCall, withinMs: number, what: string): void {
     const nowMs = this.#nowMs();
     const byMs = nowMs + withinMs + (this.blockMs.get(run.host) ?? 0);
     if (byMs < (this.#runs.get(run)?.byMs ?? Infinity))
       this.#runs.set(run, { byMs, why: `${what} at ${Math.round(nowMs)} ms` });
   }
 
-  #lateness(run: KeyRun): string[] {
+  #lateness(run: HandlerCall): string[] {
     const due = this.#runs.get(run);
     if (due === undefined || this.#nowMs() <= due.byMs) return [];
     const job = `job ${run.offset} of "${run.key}" on ${run.host}`;

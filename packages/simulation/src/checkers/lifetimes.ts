@@ -6,7 +6,7 @@
  */
 
 /** How far the cluster's time may be from the true time. */
-export const TOLERANCE_MS = 1_000;
+export const CLOCK_TOLERANCE_MS = 1_000;
 
 /** For each kind, how long after its time a thing may still be there, with the settings of `AgingWorkload`. */
 const DELAYS_MS = {
@@ -21,16 +21,16 @@ const DELAYS_MS = {
   tick: 10_000,
 };
 
-export type Kind = keyof typeof DELAYS_MS;
+export type ExpiringKind = keyof typeof DELAYS_MS;
 
 /** These kinds run when they are due. All others are deleted. */
-const RUNNING: ReadonlySet<Kind> = new Set(['delayed job', 'back-off', 'tick']);
+const RUNNING: ReadonlySet<ExpiringKind> = new Set(['delayed job', 'back-off', 'tick']);
 
 /** `going`: some replicas have deleted it. */
 export type Presence = 'kept' | 'going' | 'gone';
 
-export interface Thing {
-  readonly kind: Kind;
+export interface ExpiringItem {
+  readonly kind: ExpiringKind;
   readonly name: string;
   /** It becomes due between these true times, because the call that made it took a while. */
   readonly earliestMs: number;
@@ -38,7 +38,7 @@ export interface Thing {
   readonly presence: () => Presence;
 }
 
-export interface Pause {
+export interface ExpiryPause {
   /** What was not due at this time must stay until `untilMs`. */
   readonly sinceMs: number;
   readonly untilMs: number;
@@ -48,10 +48,10 @@ export interface Pause {
   readonly catchUpMs?: number;
 }
 
-export class Lifetimes {
-  pause: Pause | undefined;
+export class ExpiryChecker {
+  pause: ExpiryPause | undefined;
   /** The things that have not gone yet. */
-  #things: Thing[] = [];
+  #items: ExpiringItem[] = [];
   #calmSinceMs = -Infinity;
   #faults = 0;
   readonly #nowMs: () => number;
@@ -62,17 +62,17 @@ export class Lifetimes {
     this.#count = deps.count;
   }
 
-  add(thing: Thing): void {
-    this.#things.push(thing);
+  add(thing: ExpiringItem): void {
+    this.#items.push(thing);
   }
 
   /** Whether something is still there that is due at `timeMs`. */
   hasDue(timeMs: number): boolean {
-    return this.#things.some(({ latestMs }) => latestMs <= timeMs);
+    return this.#items.some(({ latestMs }) => latestMs <= timeMs);
   }
 
   /** Nothing counts as late while `fault` lasts, nor within its delay afterwards. */
-  async excusing(fault: () => Promise<void> | void): Promise<void> {
+  async exemptDuring(fault: () => Promise<void> | void): Promise<void> {
     this.#faults++;
     await fault();
     this.#faults--;
@@ -81,18 +81,18 @@ export class Lifetimes {
 
   /** Stops judging the jobs and ticks so far. Without a right majority they follow a wrong clock. */
   forgetRunning(): void {
-    this.#things = this.#things.filter(({ kind }) => !RUNNING.has(kind));
+    this.#items = this.#items.filter(({ kind }) => !RUNNING.has(kind));
   }
 
   /** Returns the anomalies since the last call. */
   check(): string[] {
     const anomalies: string[] = [];
     const nowMs = this.#nowMs();
-    this.#things = this.#things.filter((thing) => {
+    this.#items = this.#items.filter((thing) => {
       const { kind, name } = thing;
       const presence = thing.presence();
       const [earlyMs, lateMs] = [this.#firstMs(thing) - nowMs, nowMs - this.#lastMs(thing)];
-      if (presence !== 'kept' && earlyMs > TOLERANCE_MS)
+      if (presence !== 'kept' && earlyMs > CLOCK_TOLERANCE_MS)
         anomalies.push(`early ${kind}: ${name} went ${Math.round(earlyMs)} ms before its time`);
       else if (presence === 'gone') this.#count(`gone in time: ${kind}`);
       else if (this.#faults === 0 && lateMs > DELAYS_MS[kind])
@@ -103,13 +103,13 @@ export class Lifetimes {
     return anomalies;
   }
 
-  #firstMs({ kind, earliestMs }: Thing): number {
+  #firstMs({ kind, earliestMs }: ExpiringItem): number {
     const { pause } = this;
-    const isHeld = pause && !RUNNING.has(kind) && earliestMs > pause.sinceMs + TOLERANCE_MS;
+    const isHeld = pause && !RUNNING.has(kind) && earliestMs > pause.sinceMs + CLOCK_TOLERANCE_MS;
     return isHeld ? Math.max(earliestMs, pause.untilMs) : earliestMs;
   }
 
-  #lastMs({ kind, latestMs }: Thing): number {
+  #lastMs({ kind, latestMs }: ExpiringItem): number {
     const { untilMs = -Infinity, slackMs = 0, catchUpMs = -Infinity } = this.pause ?? {};
     // A tombstone's lifetime may have begun later than `latestMs` assumes.
     const mayWait = kind === 'tombstone' || (!RUNNING.has(kind) && latestMs > catchUpMs);

@@ -19,9 +19,9 @@ import { crc32c } from '@relevo/record/crc32c';
 import { decodeRecords } from '@relevo/record/records';
 import type { RecordView } from '@relevo/record/records';
 import { batchesOf } from '@relevo/record/validate';
-import { partsOf } from '../world/disk-paths.ts';
+import { pathSegments } from '../world/disk-paths.ts';
 import type { World } from '../world/world.ts';
-import type { Batch, CoordinatorState, Times } from './logged.ts';
+import type { Batch, CoordinatorState, BatchTimes } from './logged.ts';
 import { logBatches } from './replica-checker.ts';
 import type { ReplicaOnDisk } from './replica-checker.ts';
 
@@ -58,7 +58,7 @@ interface DecodedBatch extends Batch {
   readonly coordinatorEpoch: number;
 }
 
-export interface Appended extends DecodedBatch, Times {
+export interface AppendedBatches extends DecodedBatch, BatchTimes {
   readonly partition: string;
   readonly leader: number;
   readonly bytes: Uint8Array;
@@ -66,10 +66,10 @@ export interface Appended extends DecodedBatch, Times {
 
 export class LogRecorder {
   /** Called when a leader has written a batch. */
-  readonly listeners: Set<(batch: Appended) => void> = new Set();
+  readonly listeners: Set<(batch: AppendedBatches) => void> = new Set();
   readonly #world: World;
   /** The recorded batches, by partition and then by leader epoch and offset. */
-  readonly #batches = new Map<string, Map<string, Appended>>();
+  readonly #batches = new Map<string, Map<string, AppendedBatches>>();
 
   constructor(
     world: World,
@@ -94,12 +94,12 @@ export class LogRecorder {
   }
 
   /** Returns all batches that any leader has written to the partition, even those truncated later. */
-  appended(partition: string): Appended[] {
+  appended(partition: string): AppendedBatches[] {
     return [...(this.#batches.get(partition)?.values() ?? [])];
   }
 
   /** Returns a replica's batches as they were first written, including those that compaction has removed. */
-  logOf(replica: ReplicaOnDisk, partition: string): Appended[] {
+  logOf(replica: ReplicaOnDisk, partition: string): AppendedBatches[] {
     const headers = logBatches(replica, partition).map(({ bytes }) => readBatchHeader(bytes, 0));
     const ends = new Map<number, number>(
       headers.map((each) => [each.partitionLeaderEpoch, each.nextOffset]),
@@ -110,7 +110,7 @@ export class LogRecorder {
   }
 
   /** Returns the batches below the committed offset `end`, including those that retention has deleted. */
-  committedBelow(partition: string, end: number): Appended[] {
+  committedBelow(partition: string, end: number): AppendedBatches[] {
     const all = this.appended(partition).filter(
       ({ offset, replicatedMs }) => offset < end && replicatedMs < Infinity,
     );
@@ -122,7 +122,7 @@ export class LogRecorder {
 
   #written(broker: number, partition: string, bytes: Uint8Array): void {
     const { nowMs } = this.#world;
-    const batches = this.#batches.get(partition) ?? new Map<string, Appended>();
+    const batches = this.#batches.get(partition) ?? new Map<string, AppendedBatches>();
     this.#batches.set(partition, batches);
     for (const { at, sizeInBytes } of batchesOf(bytes)) {
       const { partitionLeaderEpoch, baseOffset } = readBatchHeader(bytes, at);
@@ -166,7 +166,7 @@ export function watchAppends(
 }
 
 /** Calls `listener` at each fsync after which some entries of the write-ahead journal are gone for good. */
-export function watchReleases(disk: ReplicaOnDisk['disk'], listener: () => void): void {
+export function watchJournalReleases(disk: ReplicaOnDisk['disk'], listener: () => void): void {
   /** For each path with a pending removal of journal entries: a function that tells if the removal is durable. */
   const awaited = new Map<string, () => boolean>();
   disk.writeListeners.add((path, bytes) => {
@@ -182,7 +182,7 @@ export function watchReleases(disk: ReplicaOnDisk['disk'], listener: () => void)
   });
   disk.operationListeners.add((operation, path) => {
     if (operation === 'remove' && JOURNAL.test(path))
-      awaited.set(parentOf(path), () => disk.image.durable(partsOf(path)) === undefined);
+      awaited.set(parentOf(path), () => disk.image.durable(pathSegments(path)) === undefined);
     if (operation !== 'datasync' && operation !== 'syncDirectory') return;
     // Call the listener at each fsync until the removal of the journal entries is durable.
     if (awaited.get(path)?.() === false) listener();
@@ -251,7 +251,7 @@ function describe({
   marker,
   records,
   states,
-}: Appended): string {
+}: AppendedBatches): string {
   const changes = states.map(
     (each) =>
       `${each.transactionalId} ${each.producerId}/${each.producerEpoch} ${each.state} ${each.partitions.join()}`,

@@ -1,6 +1,6 @@
 /** The checkers' decoded form of partition logs. All times are simulated milliseconds. */
 
-export type Result = 'commit' | 'abort';
+export type TransactionResult = 'commit' | 'abort';
 
 export interface LoggedRecord {
   readonly offset: number;
@@ -17,21 +17,21 @@ export interface Batch {
   readonly producerEpoch: number;
   /** The sequence number of the batch's first record, or -1 if it has none. */
   readonly sequence: number;
-  readonly marker: Result | undefined;
+  readonly marker: TransactionResult | undefined;
   /** The batch's records. In internal topics, their keys and values are left empty. */
   readonly records: readonly LoggedRecord[];
   /** The transaction states in this batch. Only batches of `__transaction_state` have any. */
   readonly states: readonly CoordinatorState[];
 }
 
-export interface Times {
+export interface BatchTimes {
   /** When the leader wrote the batch to its disk. */
   readonly writtenMs: number;
   /** When a second broker wrote the batch to its disk. */
   replicatedMs: number;
 }
 
-export interface LoggedBatch extends Batch, Times {}
+export interface LoggedBatch extends Batch, BatchTimes {}
 
 export interface CoordinatorState {
   readonly transactionalId: string;
@@ -43,26 +43,26 @@ export interface CoordinatorState {
 }
 
 /** By partition: all batches from offset 0 on, as they were before compaction. */
-export type Logs = ReadonlyMap<string, readonly LoggedBatch[]>;
+export type PartitionLogs = ReadonlyMap<string, readonly LoggedBatch[]>;
 
 /** What a transaction has written to one partition. */
-export interface Span<Of extends Batch = LoggedBatch> {
+export interface TransactionSpan<Of extends Batch = LoggedBatch> {
   readonly batches: [Of, ...Of[]];
   /** The commit or abort marker that ends this transaction, or undefined if it is still open. */
   end: Of | undefined;
 }
 
 /** Groups a log's batches by transaction, in the order of the transactions' first offsets. */
-export function spansOf<Of extends Batch>(log: readonly Of[]): Span<Of>[] {
-  const spans: Span<Of>[] = [];
-  const open = new Map<number, Span<Of>>();
+export function transactionSpansOf<Of extends Batch>(log: readonly Of[]): TransactionSpan<Of>[] {
+  const spans: TransactionSpan<Of>[] = [];
+  const open = new Map<number, TransactionSpan<Of>>();
   for (const batch of log.filter(({ producerId }) => producerId >= 0)) {
     const span = open.get(batch.producerId);
     if (batch.marker !== undefined) {
       if (span !== undefined) span.end = batch;
       open.delete(batch.producerId);
     } else if (span === undefined) {
-      const begun: Span<Of> = { batches: [batch], end: undefined };
+      const begun: TransactionSpan<Of> = { batches: [batch], end: undefined };
       open.set(batch.producerId, begun);
       spans.push(begun);
     } else span.batches.push(batch);
@@ -70,12 +70,12 @@ export function spansOf<Of extends Batch>(log: readonly Of[]): Span<Of>[] {
   return spans;
 }
 
-export const recordsOf = ({ batches }: Span<Batch>): LoggedRecord[] =>
+export const recordsOf = ({ batches }: TransactionSpan<Batch>): LoggedRecord[] =>
   batches.flatMap(({ records }) => records);
 
 /** What a read_committed reader must get, in order. */
 export const committedRecords = (log: readonly Batch[]): LoggedRecord[] =>
-  spansOf(log)
+  transactionSpansOf(log)
     .filter(({ end }) => end?.marker === 'commit')
     .flatMap(recordsOf)
     .sort((one, other) => one.offset - other.offset);

@@ -40,26 +40,30 @@ export class MetadataWatcher {
     for (const topic of update.topics) {
       for (const state of topic.partitions) {
         const key = `${topic.topicId}/${state.partition}`;
-        this.#checkAlone(source, `${topic.name}-${state.partition}`, state);
+        this.#checkPartitionState(source, `${topic.name}-${state.partition}`, state);
         this.#checkAgainstOthers(source, `${topic.name}-${state.partition}`, key, state);
         const before = seen.get(key);
         if (before !== undefined && isOlder(state, before)) {
-          this.#onAnomaly(`${source} went back: ${show(before)}, then ${show(state)}`);
+          this.#onAnomaly(
+            `${source} went back: ${formatPartitionState(before)}, then ${formatPartitionState(state)}`,
+          );
         }
         seen.set(key, state);
       }
     }
   }
 
-  #checkAlone(source: string, name: string, state: PartitionMetadata): void {
+  #checkPartitionState(source: string, name: string, state: PartitionMetadata): void {
     const { leader, isr, replicas } = state;
     if (!isr.every((member) => replicas.includes(member))) {
       this.#onAnomaly(
-        `${source}: ${name} has an in-sync member that is not a replica: ${show(state)}`,
+        `${source}: ${name} has an in-sync member that is not a replica: ${formatPartitionState(state)}`,
       );
     }
     if (leader >= 0 && !isr.includes(leader)) {
-      this.#onAnomaly(`${source}: ${name} is led by a replica that is not in sync: ${show(state)}`);
+      this.#onAnomaly(
+        `${source}: ${name} is led by a replica that is not in sync: ${formatPartitionState(state)}`,
+      );
     }
   }
 
@@ -76,7 +80,7 @@ export class MetadataWatcher {
       }
     }
     const stateKey = `${key}/${partitionEpoch}`;
-    const shown = show(state);
+    const shown = formatPartitionState(state);
     const known = this.#states.get(stateKey);
     if (known === undefined) this.#states.set(stateKey, shown);
     else if (known !== shown) {
@@ -89,7 +93,7 @@ const isOlder = (a: PartitionMetadata, b: PartitionMetadata): boolean =>
   a.partitionEpoch < b.partitionEpoch || a.leaderEpoch < b.leaderEpoch;
 
 /** Formats a partition's state, as in `leader 1 epoch 4/7 isr 0,1 of 0,1,2`. */
-export function show(
+export function formatPartitionState(
   state: Pick<PartitionMetadata, 'leader' | 'leaderEpoch' | 'partitionEpoch' | 'isr' | 'replicas'>,
 ): string {
   const { leader, leaderEpoch, partitionEpoch, isr, replicas } = state;

@@ -1,10 +1,10 @@
 /** Checks that reassignments keep enough in-sync copies, and delete the old logs (invariants M1 to M3). */
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage, PartitionImage } from '@relevo/controller/image';
-import { labelOf } from '@relevo/controller/metadata/topic-image';
+import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import { withJournal } from '@relevo/log/tools/journal-view';
-import { show } from './metadata-watcher.ts';
-import { directoryOf } from './replica-checker.ts';
+import { formatPartitionState } from './metadata-watcher.ts';
+import { replicaDirectoryOf } from './replica-checker.ts';
 import type { ReplicaOnDisk } from './replica-checker.ts';
 
 export function* checkMoves(
@@ -14,7 +14,7 @@ export function* checkMoves(
 ): Generator<string> {
   for (const topic of after.storedTopics.values()) {
     const { id, partitions } = topic;
-    const name = labelOf(topic);
+    const name = topicLabelOf(topic);
     const earlier = before.storedTopics.get(id)?.partitions;
     if (earlier === undefined || earlier === partitions) continue;
     for (const [number, state] of partitions.entries()) {
@@ -23,7 +23,7 @@ export function* checkMoves(
       if (was === undefined || was.partitionEpoch + 1 !== state.partitionEpoch) continue;
       if (was.replicas.every((replica) => state.replicas.includes(replica))) continue;
       count('checked: removals of replicas');
-      const change = `${show(was)}, then ${show(state)}`;
+      const change = `${formatPartitionState(was)}, then ${formatPartitionState(state)}`;
       if (copiesOf(was) > 0 && copiesOf(state) === 0)
         yield `M1: a move has removed the last complete copy of ${partitionName(name, number)}: ${change}`;
       if (lowersInSyncCount(was, state))
@@ -43,13 +43,16 @@ function lowersInSyncCount(before: PartitionImage, after: PartitionImage): boole
 }
 
 /** Reports the logs that a broker still has on disk although it is no longer a replica of their partitions. */
-export function movedLogs(image: ClusterImage, { broker, disk, dataDir }: ReplicaOnDisk): string[] {
+export function leftoverReplicaLogs(
+  image: ClusterImage,
+  { broker, disk, dataDir }: ReplicaOnDisk,
+): string[] {
   const view = withJournal(disk.port(), dataDir).disk;
   return [...image.storedTopics.values()].flatMap(({ storageName: topic, partitions }) =>
     partitions.flatMap(({ replicas }, number) => {
       if (replicas.some((replica) => replica === broker)) return [];
       const name = partitionName(topic, number);
-      const directory = directoryOf(dataDir, name);
+      const directory = replicaDirectoryOf(dataDir, name);
       // Allow an empty directory: a crash may leave one, and the broker does not always remove it.
       return view.exists(directory) && view.list(directory).length > 0
         ? `M3: broker ${broker} still has a log of ${name}`

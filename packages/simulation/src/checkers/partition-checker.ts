@@ -26,21 +26,21 @@ import {
 import { crc32c } from '@relevo/record/crc32c';
 import { batchesOf, endOffsetOf, verifyCrc } from '@relevo/record/validate';
 import type {
-  HeldPartition,
-  LedPartition,
+  HostedPartition,
+  LeaderPartitionState,
   PartitionAddress,
   PartitionIo,
 } from '@relevo/replicas/partition-io';
-import type { Commit } from './commits.ts';
-import type { Damage } from './damage.ts';
-import { holdsBatch } from './durable.ts';
+import type { CommittedBatch } from './commits.ts';
+import type { DamageTracker } from './damage.ts';
+import { isBatchDurable } from './durable.ts';
 import { storedBatches } from './replica-checker.ts';
 import type { ReplicaOnDisk } from './replica-checker.ts';
-import { Sequences } from './sequences.ts';
+import { SequenceChecker } from './sequences.ts';
 
 interface PartitionCheckerDeps {
   readonly replicas: readonly ReplicaOnDisk[];
-  readonly damage: Damage;
+  readonly damage: DamageTracker;
   readonly nowMs: () => number;
   readonly image: () => ClusterImage;
   readonly report: (anomalies: Iterable<string>) => void;
@@ -49,9 +49,9 @@ interface PartitionCheckerDeps {
 
 /** What is committed in one partition. */
 interface Ledger extends PartitionAddress {
-  readonly topicId: HeldPartition['topicId'];
+  readonly topicId: HostedPartition['topicId'];
   readonly name: string;
-  sequences: Sequences;
+  sequences: SequenceChecker;
   /** For each leader epoch, the broker process that has committed records as its leader. */
   readonly leaders: Map<number, PartitionIo>;
   /** The lowest replication factor in each leader epoch. The leader may not have heard that it was raised. */
@@ -62,11 +62,11 @@ interface Ledger extends PartitionAddress {
   deletedEnd: number;
   /** The last leader epoch before an operator last rewound (truncated) the partition, or -1 if none did. */
   rewoundEpoch: number;
-  commits: Commit[];
+  commits: CommittedBatch[];
   /** For each unclean election or operator truncation, by its new leader epoch: the batches committed until then. */
-  readonly formerCommits: Map<number, readonly Commit[]>;
+  readonly formerCommits: Map<number, readonly CommittedBatch[]>;
   /** The batches restored from a backup. They move to `commits` once the high watermark has passed them all. */
-  seed?: readonly Commit[] | undefined;
+  seed?: readonly CommittedBatch[] | undefined;
   readonly uncleanElections: UncleanElection[];
 }
 
@@ -140,7 +140,7 @@ export class PartitionChecker {
 
   /** Tells the checker that a restored partition starts with these batches. */
   restored(
-    at: Pick<HeldPartition, 'topicId' | 'topic' | 'number'>,
+    at: Pick<HostedPartition, 'topicId' | 'topic' | 'number'>,
     batches: readonly Uint8Array[],
   ): void {
     const ledger = this.#ledgerOf(at);
@@ -156,7 +156,7 @@ export class PartitionChecker {
   commits(
     { topicId, partition }: PartitionAddress,
     leaderEpoch: number = Infinity,
-  ): readonly Commit[] {
+  ): readonly CommittedBatch[] {
     const ledger = this.#ledgers.get(`${topicId}/${partition}`);
     if (ledger === undefined) return [];
     const former = [...ledger.formerCommits].find(([epoch]) => epoch > leaderEpoch);
@@ -173,7 +173,7 @@ export class PartitionChecker {
     const last = ledger && lastUnchanged(ledger.commits);
     if (ledger === undefined || last === undefined) return true;
     const replica = this.#deps.replicas[broker];
-    return replica !== undefined && holdsBatch(replica, ledger, headerOf(last));
+    return replica !== undefined && isBatchDurable(replica, ledger, headerOf(last));
   }
 
   uncleanElections({ topicId, partition }: PartitionAddress): readonly UncleanElection[] {
@@ -181,7 +181,7 @@ export class PartitionChecker {
   }
 
   /** Records the lowest replication factor of each leader epoch. Call it with each image of each node. */
-  noteFactors({ storedTopics }: ClusterImage): void {
+  noteReplicationFactors({ storedTopics }: ClusterImage): void {
     for (const { id: topicId, storageName: topic, partitions } of storedTopics.values()) {
       for (const [number, state] of partitions.entries()) {
         const { factors } = this.#ledgerOf({ topicId, topic, number });
@@ -198,7 +198,7 @@ export class PartitionChecker {
         const ledger = this.#ledgerOf({ topicId: topic.id, topic: topic.storageName, number });
         // Reset the sequence checks: a mirrored topic drops its producer state when it is promoted.
         if (readOnlyTopic(this.#deps.image(), topic.id))
-          ledger.sequences = new Sequences({ mayStartLate: true });
+          ledger.sequences = new SequenceChecker({ mayStartLate: true });
         for (const rewind of rewindsOf(topic, number))
           if (rewind.afterEpoch > ledger.rewoundEpoch) this.#rewound(ledger, rewind);
         if (state.uncleanEpoch > uncleanEpochOf(ledger)) this.#electedUncleanly(ledger, state);
@@ -220,7 +220,7 @@ export class PartitionChecker {
           !bytesEqual(own.subarray(0, BATCH_OVERHEAD), header)
         );
       });
-      if (kept >= 0) this.#takeBack(ledger, kept, uncleanEpochOf(ledger));
+      if (kept >= 0) this.#recordUncleanLoss(ledger, kept, uncleanEpochOf(ledger));
     }
   }
 
@@ -234,12 +234,13 @@ export class PartitionChecker {
     const kept =
       headers.findLastIndex(
         (header) =>
-          this.#isTiered(ledger, header) || heirs.every((heir) => holdsBatch(heir, ledger, header)),
+          this.#isTiered(ledger, header) ||
+          heirs.every((heir) => isBatchDurable(heir, ledger, header)),
       ) + 1;
     count(
       `unclean election: ${kept < headers.length ? 'committed records are' : 'nothing is'} lost`,
     );
-    this.#takeBack(ledger, kept, state.uncleanEpoch);
+    this.#recordUncleanLoss(ledger, kept, state.uncleanEpoch);
     this.#awaitingLeader.add(ledger);
   }
 
@@ -263,17 +264,17 @@ export class PartitionChecker {
   }
 
   /** Records an unclean election in which only the first `kept` committed batches have survived. */
-  #takeBack(ledger: Ledger, kept: number, leaderEpoch: number): void {
+  #recordUncleanLoss(ledger: Ledger, kept: number, leaderEpoch: number): void {
     this.#keepOnly(ledger, ledger.commits.slice(0, kept));
     if (leaderEpoch === uncleanEpochOf(ledger)) ledger.uncleanElections.pop();
     ledger.uncleanElections.push({ leaderEpoch, keptEnd: ledger.end });
   }
 
-  #keepOnly(ledger: Ledger, commits: readonly Commit[]): void {
+  #keepOnly(ledger: Ledger, commits: readonly CommittedBatch[]): void {
     Object.assign(ledger, {
       end: 0,
       commits: [],
-      sequences: new Sequences({ mayStartLate: true }),
+      sequences: new SequenceChecker({ mayStartLate: true }),
     });
     this.#deps.report(commits.flatMap((commit) => [...this.#append(ledger, commit)]));
   }
@@ -296,7 +297,12 @@ export class PartitionChecker {
     }
   }
 
-  async #probe(broker: number, io: PartitionIo, ledger: Ledger, led: LedPartition): Promise<void> {
+  async #probe(
+    broker: number,
+    io: PartitionIo,
+    ledger: Ledger,
+    led: LeaderPartitionState,
+  ): Promise<void> {
     const { report, count } = this.#deps;
     const { topicId, partition, name, end, rewoundEpoch } = ledger;
     const [[latest], read] = await Promise.all([
@@ -394,7 +400,7 @@ export class PartitionChecker {
     for (const listener of this.commitListeners) listener(ledger, name, led?.isr ?? state.replicas);
   }
 
-  *#append(ledger: Ledger, commit: Commit): Generator<string> {
+  *#append(ledger: Ledger, commit: CommittedBatch): Generator<string> {
     const header = readBatchHeader(commit.batch);
     const { baseOffset: offset, baseSequence: sequence, producerId, partitionLeaderEpoch } = header;
     const place = `${ledger.name}@${offset}`;
@@ -425,9 +431,9 @@ export class PartitionChecker {
     if (state === undefined || last === undefined) return;
     for (const id of [...state.isr, ...state.elr]) {
       const replica = replicas[id];
-      if (replica === undefined || damage.excuses(replica, brokers.get(id)?.directoryId ?? ''))
+      if (replica === undefined || damage.isExempt(replica, brokers.get(id)?.directoryId ?? ''))
         continue;
-      if (!holdsBatch(replica, { name, topicId, deletedEnd }, headerOf(last)))
+      if (!isBatchDurable(replica, { name, topicId, deletedEnd }, headerOf(last)))
         yield `${rule}: ${name} is committed up to ${end}, but broker ${id} lacks that on disk: ${JSON.stringify(state)}`;
     }
   }
@@ -436,13 +442,13 @@ export class PartitionChecker {
     topicId,
     topic,
     number: partition,
-  }: Pick<HeldPartition, 'topicId' | 'topic' | 'number'>): Ledger {
+  }: Pick<HostedPartition, 'topicId' | 'topic' | 'number'>): Ledger {
     const key = `${topicId}/${partition}`;
     const ledger = this.#ledgers.get(key) ?? {
       topicId,
       partition,
       name: partitionName(topic, partition),
-      sequences: new Sequences({ mayStartLate: true }),
+      sequences: new SequenceChecker({ mayStartLate: true }),
       leaders: new Map(),
       factors: new Map(),
       end: 0,
@@ -462,10 +468,10 @@ function noteDeleted(ledger: Ledger, end = 0): void {
   ledger.deletedEnd = Math.max(ledger.deletedEnd, end);
 }
 
-const headerOf = ({ batch }: Commit): Uint8Array => batch.subarray(0, BATCH_OVERHEAD);
+const headerOf = ({ batch }: CommittedBatch): Uint8Array => batch.subarray(0, BATCH_OVERHEAD);
 
 const uncleanEpochOf = ({ uncleanElections }: Ledger): number =>
   uncleanElections.at(-1)?.leaderEpoch ?? -1;
 
-const lastUnchanged = (commits: readonly Commit[]): Commit | undefined =>
+const lastUnchanged = (commits: readonly CommittedBatch[]): CommittedBatch | undefined =>
   commits.findLast(({ isShortened }) => isShortened !== true);

@@ -1,6 +1,6 @@
 /**
- * Judges progress (invariants C4 and C5). The workload tells each `Lane` what is due and what is
- * finished, the scenario registers each `Trouble` that it causes, and the clients pass on what their
+ * Judges progress (invariants C4 and C5). The workload tells each `PartitionProgress` what is due and what is
+ * finished, the scenario registers each `InjectedProblem` that it causes, and the clients pass on what their
  * `health()` says. Then:
  *
  * - A lane that no trouble touches moves within `MOVES_WITHIN_MS`.
@@ -24,7 +24,7 @@ interface Reason extends Omit<HealthProblem, 'cause'> {
 }
 
 /** One application's share of one partition. */
-export interface LanePlace {
+export interface ApplicationPartition {
   readonly application: string;
   /** The processes that may do the work. */
   readonly hosts: readonly string[];
@@ -35,10 +35,10 @@ export interface LanePlace {
 }
 
 /** Something that the scenario really does to the cluster or to an application. */
-export interface Trouble {
+export interface InjectedProblem {
   readonly what: string;
   /** Selects the lanes that may stand still. Default: all. */
-  readonly touches?: (lane: LanePlace) => boolean;
+  readonly touches?: (lane: ApplicationPartition) => boolean;
   /** The causes that are true of these lanes. Default: none, so they must move again by themselves. */
   readonly causes?: readonly Reason['cause'][];
   /** The only process of which the causes are true. Default: any. */
@@ -60,22 +60,22 @@ interface Answer {
   readonly ageMs: number;
 }
 
-interface Registered extends Trouble {
+interface Registered extends InjectedProblem {
   readonly beganMs: number;
   endedMs: number;
 }
 
 /** Work that is done in order, or nearly so. It moves when its oldest unfinished item is finished. */
-export class Lane {
-  readonly place: LanePlace;
+export class PartitionProgress {
+  readonly place: ApplicationPartition;
   /** When the lane last moved, got work after having none, or had a true reason to stand still. */
-  wellMs = 0;
+  lastHealthyMs = 0;
   readonly #nowMs: () => number;
   readonly #unfinished = new Set<number>();
   /** A reader can finish a record before its writer learns the offset. */
   readonly #finished = new Set<number>();
 
-  constructor(place: LanePlace, nowMs: () => number) {
+  constructor(place: ApplicationPartition, nowMs: () => number) {
     this.place = place;
     this.#nowMs = nowMs;
   }
@@ -85,12 +85,12 @@ export class Lane {
   }
 
   due(item: number): void {
-    if (this.oldest === undefined) this.wellMs = this.#nowMs();
+    if (this.oldest === undefined) this.lastHealthyMs = this.#nowMs();
     if (!this.#finished.has(item)) this.#unfinished.add(item);
   }
 
   finished(item: number): void {
-    if (item === this.oldest) this.wellMs = this.#nowMs();
+    if (item === this.oldest) this.lastHealthyMs = this.#nowMs();
     this.#unfinished.delete(item);
     this.#finished.add(item);
   }
@@ -102,7 +102,7 @@ export class Lane {
 }
 
 export class ProgressChecker {
-  readonly lanes: Lane[] = [];
+  readonly lanes: PartitionProgress[] = [];
   readonly #nowMs: () => number;
   readonly #count: (what: string) => void;
   readonly #troubles: Registered[] = [];
@@ -114,26 +114,26 @@ export class ProgressChecker {
     this.#count = count;
   }
 
-  addLane(place: LanePlace): Lane {
-    const lane = new Lane(place, this.#nowMs);
+  addPartitionProgress(place: ApplicationPartition): PartitionProgress {
+    const lane = new PartitionProgress(place, this.#nowMs);
     this.lanes.push(lane);
     return lane;
   }
 
   /** Registers a trouble, and returns a function that notes its end. */
-  begin(trouble: Trouble): () => void {
+  begin(trouble: InjectedProblem): () => void {
     const registered = { ...trouble, beganMs: this.#nowMs(), endedMs: Infinity };
     this.#troubles.push(registered);
     return () => void (registered.endedMs = Math.min(registered.endedMs, this.#nowMs()));
   }
 
   /** Registers a trouble that the product must get over by itself, such as a change of leader. */
-  happened(trouble: Trouble): void {
+  noteTransientProblem(trouble: InjectedProblem): void {
     this.begin(trouble)();
   }
 
   /** Notes what a process answers to a probe. */
-  heard(host: string, health: Health): void {
+  noteProbeAnswer(host: string, health: Health): void {
     const ageMs = Math.max(0, ...health.readers.map((each) => each.oldestUnfinishedMs ?? 0));
     this.#answers.set(host, { isLive: health.isLive, reasons: reasonsOf(health), ageMs });
   }
@@ -143,10 +143,12 @@ export class ProgressChecker {
   }
 
   /** Whether no process reports anything, and every lane is empty or has moved since `sinceMs`. */
-  isWellSince(sinceMs: number): boolean {
+  isHealthySince(sinceMs: number): boolean {
     return (
       [...this.#answers.values()].every(({ reasons }) => reasons.length === 0) &&
-      this.lanes.every(({ oldest, wellMs }) => oldest === undefined || wellMs > sinceMs)
+      this.lanes.every(
+        ({ oldest, lastHealthyMs: wellMs }) => oldest === undefined || wellMs > sinceMs,
+      )
     );
   }
 
@@ -154,13 +156,18 @@ export class ProgressChecker {
   *check(): Generator<string> {
     const nowMs = this.#nowMs();
     const troubles = this.#troubles.filter(({ endedMs }) => nowMs < endedMs + RECOVERY_MS);
-    for (const lane of this.lanes) yield* this.#checkLane(lane, troubles);
+    for (const lane of this.lanes) yield* this.#checkPartitionProgress(lane, troubles);
     for (const [host, answer] of this.#answers) yield* this.#checkAnswer(host, answer, troubles);
-    for (const trouble of troubles) if (nowMs < trouble.endedMs) yield* this.#checkTold(trouble);
+    for (const trouble of troubles)
+      if (nowMs < trouble.endedMs) yield* this.#checkProblemReported(trouble);
   }
 
   /** Checks that all that a process says is true. */
-  *#checkAnswer(host: string, answer: Answer, troubles: readonly Trouble[]): Generator<string> {
+  *#checkAnswer(
+    host: string,
+    answer: Answer,
+    troubles: readonly InjectedProblem[],
+  ): Generator<string> {
     const { isLive, reasons, ageMs } = answer;
     const places = this.lanes.map(({ place }) => place).filter(({ hosts }) => hosts.includes(host));
     for (const reason of reasons) {
@@ -176,7 +183,7 @@ export class ProgressChecker {
   }
 
   /** Checks that a process says what it must of a lasting trouble. */
-  *#checkTold(trouble: Registered): Generator<string> {
+  *#checkProblemReported(trouble: Registered): Generator<string> {
     const {
       what,
       host = '',
@@ -194,16 +201,19 @@ export class ProgressChecker {
       yield `C4 untold-age: ${host} reports an age of ${answer.ageMs} ms after ${forMs} ms of: ${what}`;
   }
 
-  *#checkLane(lane: Lane, troubles: readonly Trouble[]): Generator<string> {
+  *#checkPartitionProgress(
+    lane: PartitionProgress,
+    troubles: readonly InjectedProblem[],
+  ): Generator<string> {
     const { place, oldest } = lane;
     if (oldest === undefined) return;
     const isExplained = place.hosts.some((host) =>
       this.#answers.get(host)?.reasons.some((reason) => isTrue(reason, host, place, troubles)),
     );
-    if (isExplained) lane.wellMs = this.#nowMs();
+    if (isExplained) lane.lastHealthyMs = this.#nowMs();
     const touching = troubles.filter((trouble) => isTouching(trouble, place));
     const limitsMs = touching.map(({ reportedWithinMs = REPORTED_WITHIN_MS }) => reportedWithinMs);
-    const stillMs = Math.round(this.#nowMs() - lane.wellMs);
+    const stillMs = Math.round(this.#nowMs() - lane.lastHealthyMs);
     if (stillMs <= Math.max(MOVES_WITHIN_MS, ...limitsMs)) return;
     const kind = touching.some(({ causes = [] }) => causes.length > 0) ? 'silent' : 'stuck';
     const where = `${place.topic}-${place.partition}`;
@@ -224,8 +234,8 @@ function reasonsOf({ readers, writers, isReady, reasons }: Health): Reason[] {
 function isTrue(
   { cause, topic, partition, offset }: Reason,
   host: string,
-  place: LanePlace,
-  troubles: readonly Trouble[],
+  place: ApplicationPartition,
+  troubles: readonly InjectedProblem[],
 ): boolean {
   // A wait for a coordinator names that coordinator's internal topic, or none.
   const isOfCoordinator = topic === undefined || topic.startsWith('__');
@@ -240,9 +250,10 @@ function isTrue(
   );
 }
 
-const isTouching = ({ touches }: Trouble, place: LanePlace): boolean => touches?.(place) ?? true;
+const isTouching = ({ touches }: InjectedProblem, place: ApplicationPartition): boolean =>
+  touches?.(place) ?? true;
 
 const show = ({ cause, message }: Reason): string => `${cause} (${message})`;
 
-const during = (troubles: readonly Trouble[]): string =>
+const during = (troubles: readonly InjectedProblem[]): string =>
   `with these troubles: ${[...new Set(troubles.map(({ what }) => what))].join(', ') || 'none'}`;

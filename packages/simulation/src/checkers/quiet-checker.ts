@@ -49,7 +49,7 @@ export async function countQuiescence(cluster: Brokers): Promise<never> {
  * follows or appends before it has reported the damage. Resolves when it has reported it, or when
  * its broker has stopped, or the records were deleted.
  */
-export async function expectNotice(
+export async function expectDamageDetected(
   cluster: Brokers,
   id: number,
   replica: Partition,
@@ -59,7 +59,8 @@ export async function expectNotice(
   const misstep = (): string | undefined => {
     if (replica.logEndOffset > logEndOffset) return 'appends to';
     if (replica.leader !== undefined && replica.leader !== leader) return 'leads';
-    const follows = replica.follower !== follower && replica.follower?.replica.hasAnswer === true;
+    const follows =
+      replica.follower !== follower && replica.follower?.replica.isSubscribed === true;
     return follows ? 'subscribes to' : undefined;
   };
   const look = (): void => {

@@ -2,12 +2,17 @@
 import { bytesEqual } from '@relevo/base/bytes';
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
 import type { QuorumView } from '@relevo/node/metadata/cluster-description';
-import { STATE_FILE, decodeCheckpointFile, isReadable } from '@relevo/quorum/quorum-files';
+import { QUORUM_STATE_FILE, decodeCheckpointFile, isReadable } from '@relevo/quorum/quorum-files';
 import { baseOffsetAt } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import type { ReplicaOnDisk } from './replica-checker.ts';
-import type { Damage } from './damage.ts';
-import { durableDirectory, durableText, numberedFiles, offsetBefore } from './durable-files.ts';
+import type { DamageTracker } from './damage.ts';
+import {
+  durableDirectory,
+  durableText,
+  numberedFiles,
+  offsetFileNameParser,
+} from './durable-files.ts';
 import { durableLog } from './durable.ts';
 
 interface StoredVote {
@@ -28,7 +33,7 @@ export class QuorumChecker {
   latest: { readonly term: number; readonly leader: number } = { term: 0, leader: 0 };
   /** The disk of each node, indexed by node id. */
   readonly #disks: readonly ReplicaOnDisk[];
-  readonly #damage: Damage;
+  readonly #damage: DamageTracker;
   /** The id of the leader of each term. */
   readonly #leaders = new Map<number, number>();
   /** Each node's latest view of the quorum. It is forgotten when the node restarts. */
@@ -36,10 +41,10 @@ export class QuorumChecker {
   /** The term and vote last seen on each node's disk. They are kept across its restarts. */
   readonly #votes = new Map<number, StoredVote>();
   /** By node and term: the voters that the node knew when it entered the term. A candidate needs a majority of them. */
-  readonly #electorates = new Map<string, readonly number[]>();
+  readonly #votersByTerm = new Map<string, readonly number[]>();
   #committed: Committed = { index: 0, voters: [], formerVoters: [] };
 
-  constructor(disks: readonly ReplicaOnDisk[], damage: Damage) {
+  constructor(disks: readonly ReplicaOnDisk[], damage: DamageTracker) {
     this.#disks = disks;
     this.#damage = damage;
   }
@@ -54,13 +59,13 @@ export class QuorumChecker {
   }
 
   /** Checks a voter's view of the quorum. Call it after each event of the voter. */
-  *viewed(node: number, view: QuorumView): Generator<string> {
+  *checkView(node: number, view: QuorumView): Generator<string> {
     const { term, controllerId: leader, committedIndex } = view;
     const known = this.#views.get(node);
     const before = known ?? view;
     this.#views.set(node, view);
-    if (term !== known?.term && !this.#electorates.has(`${node}/${term}`))
-      this.#electorates.set(`${node}/${term}`, votersOf(view));
+    if (term !== known?.term && !this.#votersByTerm.has(`${node}/${term}`))
+      this.#votersByTerm.set(`${node}/${term}`, votersOf(view));
     // Skip damaged voters, which may start from scratch, and stopped ones, which report term 0.
     if (!this.#damage.has(node) && term > 0) {
       if (term < before.term)
@@ -106,7 +111,7 @@ export class QuorumChecker {
     if (other !== undefined) yield `K1: term ${term} has the leaders ${other} and ${leader}`;
     this.#leaders.set(term, leader);
     if (term > this.latest.term) this.latest = { term, leader };
-    const voters = this.#electorates.get(`${leader}/${term}`) ?? [];
+    const voters = this.#votersByTerm.get(`${leader}/${term}`) ?? [];
     const votes = this.#intact(voters)
       .map(storedVote)
       .filter(
@@ -154,7 +159,10 @@ export class QuorumChecker {
 const votersOf = ({ voters }: QuorumView): number[] => voters.map(({ id }) => id);
 
 function storedVote({ disk, dataDir }: ReplicaOnDisk): StoredVote {
-  const text = durableText(durableDirectory(disk, `${dataDir}/${QUORUM_DIRECTORY}`), STATE_FILE);
+  const text = durableText(
+    durableDirectory(disk, `${dataDir}/${QUORUM_DIRECTORY}`),
+    QUORUM_STATE_FILE,
+  );
   if (text === undefined || text === '') return { term: 0, vote: null };
   const { term, vote } = JSON.parse(text) as StoredVote;
   return { term, vote };
@@ -166,7 +174,7 @@ function storedEntry(
 ): Uint8Array | 'snapshot' | undefined {
   const directory = durableDirectory(disk, `${dataDir}/${QUORUM_DIRECTORY}`);
   const [covered = 0, snapshot] =
-    numberedFiles(directory, offsetBefore('.checkpoint')).at(-1) ?? [];
+    numberedFiles(directory, offsetFileNameParser('.checkpoint')).at(-1) ?? [];
   // If the snapshot is corrupt, the voter could not restart, so none of its entries count.
   if (snapshot && !isReadable(() => decodeCheckpointFile(snapshot.view(), crc32c)))
     return undefined;

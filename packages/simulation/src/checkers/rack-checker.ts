@@ -3,9 +3,9 @@ import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import { storedPartition } from '@relevo/controller/metadata/partition-image';
-import { labelOf } from '@relevo/controller/metadata/topic-image';
+import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import type { World } from '../world/world.ts';
-import type { Damage } from './damage.ts';
+import type { DamageTracker } from './damage.ts';
 import type { PartitionChecker } from './partition-checker.ts';
 
 const PREFERRED = 'leader.preferred.racks';
@@ -14,7 +14,7 @@ interface Cluster {
   readonly world: World;
   readonly ids: readonly number[];
   readonly image: ClusterImage;
-  readonly damage: Damage;
+  readonly damage: DamageTracker;
   readonly monitor: {
     readonly partitions: PartitionChecker;
     readonly imageListeners: Set<(id: number, image: ClusterImage) => void>;
@@ -60,7 +60,7 @@ export class RackChecker {
     const byDefault = brokerSettings.get(ALL_BROKERS)?.get(PREFERRED) ?? configured;
     for (const topic of storedTopics.values()) {
       const { config, partitions } = topic;
-      const name = labelOf(topic);
+      const name = topicLabelOf(topic);
       const preferred = (config.get(PREFERRED) ?? byDefault).split(',');
       for (const [number, { leader, replicas }] of partitions.entries()) {
         const best = preferred.find((rack) => replicas.map(rackOf).includes(rack));
@@ -74,7 +74,7 @@ export class RackChecker {
     const { world, image, damage } = this.#cluster;
     for (const topic of image.storedTopics.values()) {
       const { id: topicId, partitions } = topic;
-      const name = labelOf(topic);
+      const name = topicLabelOf(topic);
       for (const [number, state] of partitions.entries()) {
         const was = storedPartition(before, topicId, number);
         // Skip the partition unless it has changed exactly once between the two metadata versions.

@@ -9,7 +9,7 @@ interface Change<Value> {
   readonly value: Value;
 }
 
-export class Register<Value> {
+export class RegisterModel<Value> {
   /** All changes of the register, in order. The writer makes one at a time. */
   readonly #changes: Change<Value>[];
 
@@ -27,7 +27,7 @@ export class Register<Value> {
   }
 
   /** The correct answers to a question asked at `askedMs` and answered at `answeredMs`. */
-  possible(askedMs: number, answeredMs: number): Value[] {
+  possibleValues(askedMs: number, answeredMs: number): Value[] {
     const last = this.#changes.findLastIndex((change) => change.doneMs <= askedMs);
     return this.#changes
       .slice(Math.max(0, last))

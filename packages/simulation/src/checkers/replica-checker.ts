@@ -26,7 +26,7 @@ interface StoredBatch {
 
 /** The whole batches of a partition on one disk, in order: those of its segments, then those that only the journal has. */
 export function storedBatches(disk: SimulatedDisk, dataDir: string, name: string): StoredBatch[] {
-  const directory = directoryOf(dataDir, name);
+  const directory = replicaDirectoryOf(dataDir, name);
   const isJournalBacked = disk.lookup(directory) === undefined;
   const isOnlyCopy = ({ segment, position }: Entry): boolean => {
     if (segment === undefined) return isJournalBacked;
@@ -46,7 +46,7 @@ export function storedBatches(disk: SimulatedDisk, dataDir: string, name: string
 
 /** The whole batches in the partition's own files, in order, without a torn tail. */
 export function segmentBatches(disk: SimulatedDisk, dataDir: string, name: string): StoredBatch[] {
-  const directory = directoryOf(dataDir, name);
+  const directory = replicaDirectoryOf(dataDir, name);
   if (disk.lookup(directory) === undefined) return [];
   const files = disk.list(directory).filter((entry) => entry.name.endsWith('.log'));
   return files.flatMap(({ name: file }) => batchesIn(disk.contents(`${directory}/${file}`), file));
@@ -66,7 +66,7 @@ function journalEntries(root: TreeNode | undefined, name: string): Entry[] {
 }
 
 /** The directory of a replica, by the name of its partition. */
-export function directoryOf(dataDir: string, name: string): string {
+export function replicaDirectoryOf(dataDir: string, name: string): string {
   const parsed = parsePartitionName(name);
   assert(parsed !== undefined, 'a log has the name of a partition', { name });
   return `${dataDir}/${partitionDirectory(parsed.topic, parsed.partition)}`;

@@ -16,14 +16,15 @@ export interface Account {
 }
 
 /** One access rule of a user or role: a role membership, a password, or an allowed or denied task. */
-export type Fact = `${string} ${'member' | `password ${string}` | `${'allow' | 'deny'} ${Task}`}`;
+export type AccessRule =
+  `${string} ${'member' | `password ${string}` | `${'allow' | 'deny'} ${Task}`}`;
 
 interface Version {
-  readonly facts: ReadonlySet<Fact>;
+  readonly facts: ReadonlySet<AccessRule>;
   committedMs?: number;
 }
 
-export class Revocations {
+export class RevocationChecker {
   readonly #boundMs: number;
   readonly #versions: Version[] = [{ facts: new Set(), committedMs: -Infinity }];
   /** For each node, the newest version of the access rules that it has ever applied. */
@@ -40,12 +41,12 @@ export class Revocations {
     return this.#versions.length - 1;
   }
 
-  get facts(): ReadonlySet<Fact> {
+  get facts(): ReadonlySet<AccessRule> {
     return defined(this.#versions.at(-1), 'a version').facts;
   }
 
   /** Records the next version of the access rules, given as `facts`. Call it before the change is sent. */
-  begin(facts: Iterable<Fact>, newest: ClusterImage): void {
+  begin(facts: Iterable<AccessRule>, newest: ClusterImage): void {
     this.#versions.push({ facts: new Set(facts) });
     this.#excused.clear();
     this.#excuse(newest);

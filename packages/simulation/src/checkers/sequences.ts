@@ -3,7 +3,7 @@ import type { Batch } from './logged.ts';
 
 type Numbered = Pick<Batch, 'offset' | 'nextOffset' | 'producerId' | 'producerEpoch' | 'sequence'>;
 
-export class Sequences {
+export class SequenceChecker {
   readonly #producers = new Map<number, { epoch: number; sequence: number }>();
   readonly #mayStartLate: boolean;
 

@@ -4,32 +4,36 @@ import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage, StoredTopic } from '@relevo/controller/image';
 import { hasRemotePart, pointerOf } from '@relevo/controller/parts/archive';
 import type { PartitionImage } from '@relevo/controller/parts/partitions';
-import { labelOf } from '@relevo/controller/metadata/topic-image';
+import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import { parsePartitionName } from '@relevo/log/files/file-names';
 import type { StartOptions } from '@relevo/server/node-types';
-import type { LedPartition, PartitionAddress, PartitionIo } from '@relevo/replicas/partition-io';
-import { BucketWalk } from '../checkers/bucket.ts';
-import { Damage } from '../checkers/damage.ts';
+import type {
+  LeaderPartitionState,
+  PartitionAddress,
+  PartitionIo,
+} from '@relevo/replicas/partition-io';
+import { ArchiveWalker } from '../checkers/bucket.ts';
+import { DamageTracker } from '../checkers/damage.ts';
 import { LogRecorder } from '../checkers/log-recorder.ts';
-import type { Appended } from '../checkers/log-recorder.ts';
-import { show } from '../checkers/metadata-watcher.ts';
+import type { AppendedBatches } from '../checkers/log-recorder.ts';
+import { formatPartitionState } from '../checkers/metadata-watcher.ts';
 import { compareReplicas } from '../checkers/replica-checker.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import type { World } from '../world/world.ts';
-import { Monitor } from './monitor.ts';
-import { SimulatedCluster, WITHIN_MS } from './simulated-cluster.ts';
+import { InvariantMonitor } from './monitor.ts';
+import { SimulatedCluster, LIVENESS_TIMEOUT_MS } from './simulated-cluster.ts';
 import type { ClusterOptions } from './simulated-cluster.ts';
 
 const LOOK_MS = 50;
 
-export interface CheckedOptions extends ClusterOptions {
+export interface CheckedClusterOptions extends ClusterOptions {
   /** Selects the partitions whose written batches are copied for later checks. Default: none. */
   readonly isRecorded?: (partition: string) => boolean;
   /** Turns off the checks of the disks, for logs whose directories are not named `topic-partition`. Default: false. */
   readonly hasOddDirectories?: boolean;
 }
 
-interface Leader extends LedPartition {
+interface Leader extends LeaderPartitionState {
   readonly broker: number;
   readonly partitions: PartitionIo;
   readonly at: PartitionAddress;
@@ -37,23 +41,24 @@ interface Leader extends LedPartition {
 
 export class CheckedCluster extends SimulatedCluster {
   /** The nodes with destroyed data. A fault must register here first, so that the checkers excuse the loss. */
-  readonly damage: Damage = new Damage();
-  readonly monitor: Monitor;
+  readonly damage: DamageTracker = new DamageTracker();
+  readonly monitor: InvariantMonitor;
   readonly recorder: LogRecorder;
   /** Nodes that are not expected to run. */
   readonly absent: Set<number> = new Set();
   /** The on-disk names of the topics that were deleted for good. A new topic may reuse such a name. */
   readonly #purgedNames = new Set<string>();
 
-  constructor(world: World, options: CheckedOptions = {}) {
+  constructor(world: World, options: CheckedClusterOptions = {}) {
     super(world, options);
-    if (options.hasOddDirectories === true) for (const id of this.ids) this.damage.injure(id);
+    if (options.hasOddDirectories === true)
+      for (const id of this.ids) this.damage.markCorrupted(id);
     this.recorder = new LogRecorder(
       world,
       this.replicas(),
       (name, broker) => options.isRecorded?.(name) === true && !this.#isPurged(name, broker),
     );
-    this.monitor = new Monitor(this, this.damage, options.hasOddDirectories !== true);
+    this.monitor = new InvariantMonitor(this, this.damage, options.hasOddDirectories !== true);
   }
 
   get members(): number[] {
@@ -81,7 +86,9 @@ export class CheckedCluster extends SimulatedCluster {
       const { topic, partition } = addressIn(name);
       const stored = this.image.topicsByStorageName.get(topic);
       const pointer = stored && pointerOf(this.image, stored.id, partition);
-      return pointer && hasRemotePart(pointer) ? new BucketWalk(this.store).batches(pointer) : [];
+      return pointer && hasRemotePart(pointer)
+        ? new ArchiveWalker(this.store).batches(pointer)
+        : [];
     };
     return { ...super.replica(id), remote };
   }
@@ -101,11 +108,14 @@ export class CheckedCluster extends SimulatedCluster {
   /** Shuts the cluster's nodes down cleanly, one after the other. */
   async stopAll(): Promise<void> {
     for (const id of this.members)
-      await this.world.within(`node ${id} has stopped`, WITHIN_MS, this.stop(id));
+      await this.world.within(`node ${id} has stopped`, LIVENESS_TIMEOUT_MS, this.stop(id));
   }
 
   /** Waits until `missing` returns an empty list. At the timeout, it fails with that list. */
-  async until(missing: () => readonly string[], withinMs: number = WITHIN_MS): Promise<void> {
+  async until(
+    missing: () => readonly string[],
+    withinMs: number = LIVENESS_TIMEOUT_MS,
+  ): Promise<void> {
     const deadlineMs = this.world.nowMs + withinMs;
     while (missing().length > 0) {
       if (this.world.nowMs > deadlineMs)
@@ -115,15 +125,17 @@ export class CheckedCluster extends SimulatedCluster {
   }
 
   /** Waits until nothing is unhealthy, and the preferred replicas lead. */
-  async untilWhole(withinMs: number = WITHIN_MS): Promise<void> {
+  async untilFullyHealthy(withinMs: number = LIVENESS_TIMEOUT_MS): Promise<void> {
     const sinceMs = this.world.nowMs;
-    await this.until(() => this.unhealthy({ needsPreferredLeaders: true }), withinMs);
+    await this.until(() => this.healthProblems({ needsPreferredLeaders: true }), withinMs);
     if (this.world.nowMs > sinceMs) this.world.tally.wholeMs.push(this.world.nowMs - sinceMs);
   }
 
   /** Lists the cluster's health problems, such as unready nodes, stale metadata, or replicas out of sync. */
-  unhealthy({ needsPreferredLeaders = false }: { needsPreferredLeaders?: boolean } = {}): string[] {
-    const found = this.unready(this.members);
+  healthProblems({
+    needsPreferredLeaders = false,
+  }: { needsPreferredLeaders?: boolean } = {}): string[] {
+    const found = this.notReadyReasons(this.members);
     for (const id of this.members) {
       const node = this.node(id);
       if (!this.monitor.images.isCurrent(id)) found.push(`node ${id} has old metadata`);
@@ -137,14 +149,16 @@ export class CheckedCluster extends SimulatedCluster {
     if (balancer.rebalance !== 'none') found.push('M4: the rebalance does not end');
     for (const topic of this.image.storedTopics.values()) {
       const { partitions } = topic;
-      const name = labelOf(topic);
+      const name = topicLabelOf(topic);
       for (const [number, state] of partitions.entries()) {
         const { leader, isr, replicas } = state;
         if (state.move !== undefined)
           found.push(`M4: the move of ${partitionName(name, number)} does not end`);
         const isLed = needsPreferredLeaders ? leader === replicas[0] : leader >= 0;
         if (!isLed || isr.length < replicas.length)
-          found.push(`${partitionName(name, number)} is not led or not in sync: ${show(state)}`);
+          found.push(
+            `${partitionName(name, number)} is not led or not in sync: ${formatPartitionState(state)}`,
+          );
       }
     }
     return found;
@@ -159,17 +173,17 @@ export class CheckedCluster extends SimulatedCluster {
 
   /** The replicas of a partition, except those on nodes whose files were damaged. */
   intactReplicas(name: string): ReplicaOnDisk[] {
-    return this.replicasOf(name).filter(({ broker }) => !this.damage.injured.has(broker));
+    return this.replicasOf(name).filter(({ broker }) => !this.damage.corruptedNodes.has(broker));
   }
 
   /** Describes how the replicas of a partition differ below the offset `end`. Empty if they are equal. */
-  differences(topic: string, partition: number, end: number): string[] {
+  replicaDifferences(topic: string, partition: number, end: number): string[] {
     const replicas = this.replicasOf(partitionName(topic, partition));
     return compareReplicas(replicas, topic, partition, end).map((text) => `P1: ${text}`);
   }
 
   /** Describes the partitions known to `recorder` whose last stable offset is below their log end. */
-  unstable(): string[] {
+  unstablePartitions(): string[] {
     return this.recorder.partitions.flatMap((name) => {
       const { lastStableOffset = -1, logEndOffset } = this.leaderOf(name) ?? {};
       return lastStableOffset === logEndOffset
@@ -179,7 +193,7 @@ export class CheckedCluster extends SimulatedCluster {
   }
 
   /** Each recorded partition's log, with its deleted and compacted batches. Call it when the cluster is healthy. */
-  logs(): ReadonlyMap<string, readonly Appended[]> {
+  logs(): ReadonlyMap<string, readonly AppendedBatches[]> {
     return new Map(
       this.recorder.partitions.map((name) => {
         const replica = defined(this.intactReplicas(name)[0], 'a partition has an intact replica');

@@ -1,11 +1,11 @@
 /** Runs the invariant checkers as the cluster's state changes. `../checkers/README.md` lists when each one runs. */
 import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
-import { labelOf } from '@relevo/controller/metadata/topic-image';
-import type { Damage } from '../checkers/damage.ts';
+import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
+import type { DamageTracker } from '../checkers/damage.ts';
 import { ImageChecker } from '../checkers/image-checker.ts';
 import { LogLineChecker } from '../checkers/log-lines.ts';
-import { watchAppends, watchReleases } from '../checkers/log-recorder.ts';
+import { watchAppends, watchJournalReleases } from '../checkers/log-recorder.ts';
 import { MetadataWatcher } from '../checkers/metadata-watcher.ts';
 import { checkMoves } from '../checkers/move-checker.ts';
 import { PartitionChecker } from '../checkers/partition-checker.ts';
@@ -14,7 +14,7 @@ import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import type { World } from '../world/world.ts';
 import type { SimulatedCluster } from './simulated-cluster.ts';
 
-export class Monitor {
+export class InvariantMonitor {
   readonly images: ImageChecker = new ImageChecker();
   readonly lines: LogLineChecker = new LogLineChecker();
   readonly quorum: QuorumChecker;
@@ -23,11 +23,11 @@ export class Monitor {
   readonly imageListeners: Set<(id: number, image: ClusterImage) => void> = new Set();
   readonly #world: World;
   readonly #cluster: SimulatedCluster;
-  readonly #damage: Damage;
+  readonly #damage: DamageTracker;
   #hasTruncated = false;
   #hasReleased = false;
 
-  constructor(cluster: SimulatedCluster, damage: Damage, readsLogs: boolean) {
+  constructor(cluster: SimulatedCluster, damage: DamageTracker, readsLogs: boolean) {
     const { world } = cluster;
     const replicas = cluster.replicas();
     const ids = new Map(cluster.ids.map((id) => [cluster.hostOf(id), id]));
@@ -78,7 +78,7 @@ export class Monitor {
     const before = this.images.newest;
     this.#report(this.images.applied(id, image));
     for (const listener of this.imageListeners) listener(id, image);
-    this.partitions.noteFactors(image);
+    this.partitions.noteReplicationFactors(image);
     if (this.images.newest === before) return;
     this.#report(checkMoves(before, image, (what) => this.#world.count(what)));
     for (const topic of image.storedTopics.values()) {
@@ -88,7 +88,7 @@ export class Monitor {
         if (leader >= 0 && leader !== was?.leader) this.#world.tally.elections++;
         this.#world.note(
           'leader',
-          partitionName(labelOf(topic), number),
+          partitionName(topicLabelOf(topic), number),
           `leader ${leader}, epoch ${leaderEpoch}, in sync ${isr.join()} of ${replicas.join()}`,
         );
       });
@@ -99,7 +99,7 @@ export class Monitor {
 
   #afterEvent(id: number): void {
     const view = this.#cluster.node(id)?.quorum();
-    if (view !== undefined) this.#report(this.quorum.viewed(id, view));
+    if (view !== undefined) this.#report(this.quorum.checkView(id, view));
     if (this.#damage.olderCopies.has(id) && this.#cluster.serves(id))
       this.#report([`L6: broker ${id} serves with an older copy of its data directory`]);
     this.partitions.afterEvent(id);
@@ -116,7 +116,7 @@ export class Monitor {
     watchAppends(this.#world, disk, (name, bytes) =>
       this.#report(this.partitions.written(broker, name, bytes)),
     );
-    watchReleases(disk, () => (this.#hasReleased = true));
+    watchJournalReleases(disk, () => (this.#hasReleased = true));
     disk.operationListeners.add((operation, path, error) => {
       if (!path.endsWith('.log')) return;
       if (operation === 'open') failed.delete(path);

@@ -1,16 +1,16 @@
 /** The options, result statistics and assertion helpers that all simulation scenarios share. */
 import { World } from '../world/world.ts';
-import type { LogLine, Tally, WorldOptions } from '../world/world.ts';
+import type { LogLine, RunCounters, WorldOptions } from '../world/world.ts';
 
 const SHOWN_PER_KIND = 2;
 
 export interface RunOptions {
   readonly onLog?: ((line: LogLine) => void) | undefined;
-  /** A variant of the scenario, see `PROFILES_OF`. Default: the scenario chooses. */
+  /** A variant of the scenario, see `PROFILES_BY_SCENARIO`. Default: the scenario chooses. */
   readonly profile?: string | undefined;
 }
 
-export interface RunFigures extends Readonly<Tally> {
+export interface RunStats extends Readonly<RunCounters> {
   readonly events: number;
   readonly virtualMs: number;
   readonly coverage?: Readonly<Record<string, number>>;
@@ -22,13 +22,13 @@ export interface RunFigures extends Readonly<Tally> {
 export type Scenario<Options = RunOptions> = (
   seed: number | string,
   options?: Options,
-) => Promise<RunFigures>;
+) => Promise<RunStats>;
 
 /** Runs `body` in a new world. */
 export async function simulate(
   options: WorldOptions,
   body: (world: World) => Promise<void>,
-): Promise<RunFigures> {
+): Promise<RunStats> {
   const world = new World(options);
   await world.run(() => body(world));
   const { tally, coverage, trace, prng, nowMs } = world;
@@ -37,12 +37,12 @@ export async function simulate(
 }
 
 /** Fails the run with this message unless the condition holds. */
-export function check(holds: boolean, otherwise: string): void {
+export function assertInRun(holds: boolean, otherwise: string): void {
   if (!holds) throw new Error(otherwise);
 }
 
 /** Throws if `found` has any anomaly. The error message lists the first few of each kind. */
-export function report(found: Iterable<string>): void {
+export function failOnAnomalies(found: Iterable<string>): void {
   const anomalies = [...found];
   if (anomalies.length === 0) return;
   const kinds = new Set(anomalies.map((line) => line.slice(0, line.indexOf(':') + 1)));

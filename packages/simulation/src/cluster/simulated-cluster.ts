@@ -4,7 +4,7 @@ import { utf8Encode } from '@relevo/base/bytes';
 import type { Cipher } from '@relevo/base/object-store';
 import { DiskError } from '@relevo/base/ports';
 import type { Ports } from '@relevo/base/ports';
-import type { Component } from '@relevo/node/component';
+import type { NodeComponent } from '@relevo/node/component';
 import { resolveConfig } from '@relevo/node/config/node-config';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { createNode } from '@relevo/server/node';
@@ -15,13 +15,13 @@ import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { SimulatedProcess } from '../world/simulated-process.ts';
 import { STORE_LOCATION } from '../world/simulated-store.ts';
 import type { SimulatedStore } from '../world/simulated-store.ts';
-import type { Directions, World } from '../world/world.ts';
+import type { CutDirections, World } from '../world/world.ts';
 import { simulatedRegistryGet } from './simulated-registry.ts';
 
 const DATA_DIR = '/var/lib/relevo';
 const GRPC_PORT = 9093;
 /** How long a run waits for something that must eventually happen, in virtual time. */
-export const WITHIN_MS = 60_000;
+export const LIVENESS_TIMEOUT_MS = 60_000;
 
 export interface ClusterOptions {
   /** The cluster's id and the prefix of its host names. Set it if a world has several clusters. */
@@ -47,7 +47,7 @@ export interface ClusterOptions {
   /** Further options of a node, read at each start. */
   readonly startOptions?: (id: number) => StartOptions;
   /** Further components of each broker. */
-  readonly components?: (id: number, ports: Ports, parts: BrokerParts) => readonly Component[];
+  readonly components?: (id: number, ports: Ports, parts: BrokerParts) => readonly NodeComponent[];
   /** Called when a broker fails to start, or exits with an error. Default: the run fails. */
   readonly onEnded?: (id: number, reason: unknown) => void;
 }
@@ -209,14 +209,14 @@ export class SimulatedCluster {
   }
 
   untilReady(ids: readonly number[] = this.ids): Promise<void> {
-    const areReady = (): boolean => this.unready(ids).length === 0;
-    return this.world.until('brokers are ready', areReady, WITHIN_MS, () =>
-      this.unready(ids).join('; '),
+    const areReady = (): boolean => this.notReadyReasons(ids).length === 0;
+    return this.world.until('brokers are ready', areReady, LIVENESS_TIMEOUT_MS, () =>
+      this.notReadyReasons(ids).join('; '),
     );
   }
 
   /** Returns a message with the reason for each of these nodes that is not ready. */
-  unready(ids: readonly number[]): string[] {
+  notReadyReasons(ids: readonly number[]): string[] {
     return ids.flatMap((id) => {
       const node = this.process(id).alive ? this.node(id) : undefined;
       const why = node === undefined ? 'it is not running' : node.unready();
@@ -225,7 +225,7 @@ export class SimulatedCluster {
   }
 
   serves(id: number): boolean {
-    return !this.process(id).paused && this.unready([id]).length === 0;
+    return !this.process(id).paused && this.notReadyReasons([id]).length === 0;
   }
 
   /** Shuts a node down cleanly, as SIGTERM does. Resolves when it has stopped. */
@@ -245,9 +245,9 @@ export class SimulatedCluster {
   }
 
   /** Blocks a broker's links to the other brokers and to `outsiders`. Returns a function that unblocks them. */
-  cut(
+  isolate(
     id: number,
-    directions: Directions,
+    directions: CutDirections,
     outsiders: readonly string[] = ['client', 'kafka', 'watcher'],
   ): () => void {
     return this.world.cut(this.hostOf(id), [...this.hosts, ...outsiders], directions);

@@ -3,9 +3,9 @@ import { defined } from '@relevo/base/assert';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import { storedLog } from '../checkers/log-recorder.ts';
 import { segmentBatches } from '../checkers/replica-checker.ts';
-import { check } from '../cluster/run.ts';
+import { assertInRun } from '../cluster/run.ts';
 import { hostOf } from '../cluster/simulated-cluster.ts';
-import { readUntil, repeat } from '../workloads/rig.ts';
+import { readUntil, repeatUntilStopped } from '../workloads/rig.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
@@ -65,9 +65,12 @@ async function crowdedPoint(drill: Drill): Promise<void> {
   await drill.createTopic([1]);
   const points = await Promise.all(Array.from({ length: 20 }, () => backups.create()));
   const count = new Set(points.map(({ id }) => id)).size;
-  check(count <= 5, `20 waiting requests have made ${count} restore points`);
+  assertInRun(count <= 5, `20 waiting requests have made ${count} restore points`);
   const later = await backups.create();
-  check(!points.some(({ id }) => id === later.id), 'a request has got an earlier restore point');
+  assertInRun(
+    !points.some(({ id }) => id === later.id),
+    'a request has got an earlier restore point',
+  );
 }
 
 /** Takes backups while three leaders keep committing. Each backup must be consistent across the partitions. */
@@ -75,7 +78,7 @@ async function busyPoints({ world, client, prng }: Drill): Promise<void> {
   await client.admin.createTopic({ topic: TOPIC, assignment: [[0], [1], [2]] });
   const stops = Array.from({ length: 12 }, (_, at) => {
     const producer = client.producer({ lingerMs: 0 });
-    return repeat(async () => {
+    return repeatUntilStopped(async () => {
       await producer.send({ topic: TOPIC, partition: at % 3, value: 'v' });
       world.tally.acknowledged++;
       await world.sleep(prng.exponential(5));
@@ -100,7 +103,7 @@ async function damagedRange(drill: Drill): Promise<void> {
   flip();
   void world.sleep(1_000).then(flip);
   await readUntil(drill, { topics: [TOPIC], from: 'earliest' }, ({ offset, leaderEpoch }) => {
-    check(
+    assertInRun(
       offset === 0 && leaderEpoch === 0,
       `B1: a reader got offset ${offset} of epoch ${leaderEpoch}`,
     );
@@ -151,7 +154,7 @@ async function latePointer(drill: Drill): Promise<void> {
   await drill.send(3);
   await untilUploaded(drill);
   repair();
-  await drill.untilWhole();
+  await drill.untilFullyReplicated();
   await untilUploaded(drill);
 }
 
@@ -170,7 +173,7 @@ async function shortUncleanLeader(drill: Drill): Promise<void> {
   await drill.untilLedBy(2);
   await drill.send();
   await drill.boot(1);
-  await drill.untilWhole();
+  await drill.untilFullyReplicated();
 }
 
 /** Delays the next upload of records to the object store. Resolves when that upload has begun. */

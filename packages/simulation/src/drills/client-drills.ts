@@ -4,9 +4,9 @@ import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import { FetchApi } from '@relevo/kafka-protocol/gen/apis';
 import { fetchPartition, fetchRequest, fetchTopic } from '@relevo/kafka-protocol/gen/fetch-request';
 import { storedBatches } from '../checkers/replica-checker.ts';
-import { check } from '../cluster/run.ts';
+import { assertInRun } from '../cluster/run.ts';
 import { KAFKA_SETTINGS, KafkaClients } from '../workloads/kafka/kafka-clients.ts';
-import { KafkaFetches } from '../workloads/kafka/kafka-fetches.ts';
+import { KafkaFetcher } from '../workloads/kafka/kafka-fetches.ts';
 import { TOPIC, connectClient } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
@@ -84,7 +84,7 @@ async function cachedTransaction(drill: Drill): Promise<void> {
   const kafka = clients.connect('reader', { versions: new Map([[FetchApi.key, [9, 12]]]) });
   await kafka.refresh([TOPIC]);
   const endOfFetch = async (offset: number, isCommittedOnly: boolean): Promise<number> => {
-    const fetches = new KafkaFetches(kafka, { topic: TOPIC, maxWaitMs: 0, isCommittedOnly });
+    const fetches = new KafkaFetcher(kafka, { topic: TOPIC, maxWaitMs: 0, isCommittedOnly });
     const [fetched] = await fetches.fetch(1, new Map([[0, { offset, epoch: -1 }]]));
     return defined(fetched, 'the partition').next.offset;
   };
@@ -93,7 +93,10 @@ async function cachedTransaction(drill: Drill): Promise<void> {
     let offset = await endOfFetch(1, true);
     await endOfFetch(0, false);
     for (let left = 4; left > 0; left--) offset = await endOfFetch(offset, true);
-    check(offset === drill.acknowledged, `precommitted-read: the consumer is at offset ${offset}`);
+    assertInRun(
+      offset === drill.acknowledged,
+      `precommitted-read: the consumer is at offset ${offset}`,
+    );
   });
 }
 
@@ -109,7 +112,7 @@ async function cachedReads(drill: Drill): Promise<void> {
   const producer = client.producer({ lingerMs: 0 });
   const kafka = (await KafkaClients.start(world)).connect('reader');
   await kafka.refresh([TOPIC]);
-  const fetches = new KafkaFetches(kafka, { topic: TOPIC, maxWaitMs: 0 });
+  const fetches = new KafkaFetcher(kafka, { topic: TOPIC, maxWaitMs: 0 });
   const { disk, dataDir } = drill.cluster.replica(1);
   const readers = [{ offset: 0 }, { offset: 0 }, { offset: 0 }];
   for (let step = 0; step < 200; step++) {
@@ -120,7 +123,7 @@ async function cachedReads(drill: Drill): Promise<void> {
     const [fetched] = await fetches.fetch(1, new Map([[0, { ...reader, epoch: -1 }]]));
     for (const { offset, value } of fetched?.records ?? []) {
       const isStored = stored.some(({ lastOffset }) => lastOffset === offset);
-      check(
+      assertInRun(
         isStored && String(value) === `v${offset}`,
         `stale-read: got ${String(value)} at offset ${offset}, which the log does not have`,
       );
@@ -151,7 +154,7 @@ async function staleFetch(drill: Drill): Promise<void> {
   for (const [name, request] of Object.entries({ full, incremental })) {
     const { errorCode, responses } = await kafka.call(1, FetchApi, request);
     const code = errorCodeOf(responses[0]?.partitions[0]?.errorCode ?? errorCode);
-    check(code === 'FENCED_LEADER_EPOCH', `stale-epoch: the ${name} fetch got ${code}`);
+    assertInRun(code === 'FENCED_LEADER_EPOCH', `stale-epoch: the ${name} fetch got ${code}`);
   }
 }
 
@@ -168,7 +171,7 @@ async function frozenCommit(drill: Drill): Promise<void> {
   consumer.commit([{ topic: TOPIC, partition: 0, offset: 1 }]).catch(() => undefined);
   await world.sleep(2_000);
   const { partitions } = await client.admin.describeGroup(source.group);
-  check(partitions[0]?.offset !== 1, 'repeated: a frozen topic has taken a commit');
+  assertInRun(partitions[0]?.offset !== 1, 'repeated: a frozen topic has taken a commit');
 }
 
 /** A replaced leader reaches the controller, but gets no new metadata. It must still refuse fetches. */
@@ -189,7 +192,7 @@ async function unawareLeader(drill: Drill): Promise<void> {
   const topics = [fetchTopic({ topic: TOPIC, topicId: kafka.topicId(TOPIC), partitions })];
   const { responses } = await kafka.call(old, FetchApi, fetchRequest({ topics }), 30_000);
   const code = errorCodeOf(responses[0]?.partitions[0]?.errorCode ?? 0);
-  check(ERRORS[code].retriable, `P7: a replaced leader answered a fetch with ${code}`);
+  assertInRun(ERRORS[code].retriable, `P7: a replaced leader answered a fetch with ${code}`);
 }
 
 /** A group's coordinator dies while a member is paused. The member must stay in the group until its session ends. */
@@ -204,7 +207,7 @@ async function silentMember(drill: Drill): Promise<void> {
   await drill.kill(defined(offsets?.partitions[0], 'the partition of the group').leader);
   await world.sleep(8_000);
   const { members } = await drill.client.admin.describeGroup('billing');
-  check(members.length === 1, 'G1: a member lost its partitions before its session ended');
+  assertInRun(members.length === 1, 'G1: a member lost its partitions before its session ended');
 }
 
 /** The leader commits a record and dies before producer and consumer hear of it. It must be read once (I2, C2). */
@@ -214,7 +217,10 @@ async function lostAnswer(drill: Drill): Promise<void> {
   const total = drill.acknowledged + 2;
   const read = async (): Promise<void> => {
     for await (const { offset, value } of client.consumer({ topics: [TOPIC], from: 'earliest' })) {
-      check(String(value) === `v${offset}`, `duplicate: offset ${offset} has ${String(value)}`);
+      assertInRun(
+        String(value) === `v${offset}`,
+        `duplicate: offset ${offset} has ${String(value)}`,
+      );
       if (offset + 1 === total) return;
     }
   };
@@ -249,7 +255,7 @@ async function shortLogEnd(drill: Drill): Promise<void> {
   await drill.world.sleep(1_000);
   await drill.boot(2);
   const [end] = await drill.within('the end is known', asked);
-  check(end?.offset === drill.acknowledged, `P7: the log is said to end at ${end?.offset}`);
+  assertInRun(end?.offset === drill.acknowledged, `P7: the log is said to end at ${end?.offset}`);
 }
 
 /** The next offset of a consumer is deleted. It may skip to the end, but must say so (C2). */
@@ -265,7 +271,7 @@ async function deletedOffsets(drill: Drill): Promise<void> {
   const sent = drill.world.sleep(1_000).then(() => drill.send());
   const read = async (): Promise<void> => {
     for await (const { offset } of consumer) {
-      return check(offset === next, `poll-skip: got offset ${offset}, but ${next} was next`);
+      return assertInRun(offset === next, `poll-skip: got offset ${offset}, but ${next} was next`);
     }
   };
   await Promise.all([sent, drill.within('the consumer gets a record', read())]);
@@ -294,7 +300,7 @@ async function earlierLogStart(drill: Drill): Promise<void> {
   });
   const read = async (): Promise<void> => {
     for await (const { offset } of consumer)
-      return check(offset > 0, 'nonmonotonic-poll: got offset 0, but 1 was next');
+      return assertInRun(offset > 0, 'nonmonotonic-poll: got offset 0, but 1 was next');
   };
   const failOver = async (): Promise<void> => {
     await world.sleep(prng.between(0, 100));
@@ -335,5 +341,8 @@ async function misspelledField(drill: Drill): Promise<void> {
   await drill.createTopic([0]);
   const record = { topic: TOPIC, value: null, payload: 'an order' };
   const [{ status }] = await Promise.allSettled([drill.client.producer().send(record)]);
-  check(status === 'rejected', 'lost-write: a record was acknowledged without its field "payload"');
+  assertInRun(
+    status === 'rejected',
+    'lost-write: a record was acknowledged without its field "payload"',
+  );
 }

@@ -1,6 +1,6 @@
 /** Scripted wrong clocks, one drill for each rule of the cluster's time (invariant N3). Dates are judged by the client's clock. */
 import { defined } from '@relevo/base/assert';
-import { check } from '../cluster/run.ts';
+import { assertInRun } from '../cluster/run.ts';
 import { hostOf } from '../cluster/simulated-cluster.ts';
 import { WALL_EPOCH_MS } from '../world/simulated-process.ts';
 import { TOPIC } from '../workloads/workload.ts';
@@ -45,7 +45,7 @@ const createOn = (drill: Drill, id: number): Promise<void> =>
 
 function checkDate({ world }: Drill, what: string, dateMs: number): void {
   const offMs = dateMs - (WALL_EPOCH_MS + world.nowMs + world.process('client').clock.wallOffsetMs);
-  check(
+  assertInRun(
     Math.abs(offMs) < ERROR_MS / 2,
     `N3: the date of ${what} is off by ${Math.round(offMs)} ms`,
   );
@@ -55,7 +55,7 @@ async function checkAppend(drill: Drill): Promise<void> {
   const sent = drill.client.producer({ lingerMs: 0 }).send({ topic: TOPIC, value: 'v' });
   checkDate(drill, 'a record', (await drill.within('a record is written', sent)).timestamp);
   const [start] = await drill.client.admin.listOffsets({ topic: TOPIC, at: 'earliest' });
-  check(start?.offset === 0, 'N3: fresh records were deleted');
+  assertInRun(start?.offset === 0, 'N3: fresh records were deleted');
 }
 
 async function checkDeletion(drill: Drill): Promise<void> {
@@ -124,7 +124,7 @@ async function lonelyStart(drill: Drill): Promise<void> {
   await createOn(drill, wrong);
   await drill.kill(wrong);
   shift(drill, wrong);
-  const heal = drill.cluster.cut(wrong, { out: true, into: true });
+  const heal = drill.cluster.isolate(wrong, { out: true, into: true });
   drill.cluster.boot(wrong);
   await drill.world.sleep(LONG_MS);
   heal();

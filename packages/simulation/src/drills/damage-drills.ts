@@ -20,7 +20,7 @@ async function flipAtRest(
 ): Promise<void> {
   const { disk, dataDir } = drill.cluster.replica(id);
   await drill.cluster.stop(id);
-  drill.cluster.damage.injure(id);
+  drill.cluster.damage.markCorrupted(id);
   disk.flipBit(`${dataDir}/${file}`, at(utf8Decode(disk.contents(`${dataDir}/${file}`))), bit);
   await drill.boot(id);
 }
@@ -40,7 +40,7 @@ async function damagedPeerStarts(drill: Drill): Promise<void> {
   await drill.kill(leader);
   await drill.boot(leader);
   await drill.world.sleep(2_000);
-  await drill.untilWhole();
+  await drill.untilFullyReplicated();
 }
 
 /** A bit flip changes the topic id stored in a replica's directory. The broker must fetch the replica again. */
@@ -51,7 +51,7 @@ async function damagedTopicId(drill: Drill): Promise<void> {
   // well-formed.
   const letter = (text: string): number => text.indexOf(id) + id.search(/[a-z]/i);
   await flipAtRest(drill, 2, `${TOPIC}-0/partition.metadata`, letter, 5);
-  await drill.untilWhole();
+  await drill.untilFullyReplicated();
 }
 
 /** The disk is full just when a new log is added to the broker's list of logs. The log must stay online. */
@@ -59,5 +59,5 @@ async function noRoomForNote(drill: Drill): Promise<void> {
   const { disk } = drill.cluster.process(1);
   disk.fail({ operation: 'write', path: /durable-logs/, code: 'FULL', times: 1 });
   await drill.createTopic([1]);
-  await drill.untilWhole();
+  await drill.untilFullyReplicated();
 }

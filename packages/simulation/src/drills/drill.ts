@@ -10,11 +10,16 @@ import type { QuorumView } from '@relevo/node/metadata/cluster-description';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import type { BrokerParts } from '@relevo/server/node-types';
 import { ArchiveChecker } from '../checkers/archive-checker.ts';
-import { durableEnd } from '../checkers/durable.ts';
+import { durableEndOffset } from '../checkers/durable.ts';
 import { storedBatches } from '../checkers/replica-checker.ts';
 import { CheckedCluster } from '../cluster/checked-cluster.ts';
-import { check, report } from '../cluster/run.ts';
-import { CLUSTER_SECRET, WITHIN_MS, addressOf, hostOf } from '../cluster/simulated-cluster.ts';
+import { assertInRun, failOnAnomalies } from '../cluster/run.ts';
+import {
+  CLUSTER_SECRET,
+  LIVENESS_TIMEOUT_MS,
+  addressOf,
+  hostOf,
+} from '../cluster/simulated-cluster.ts';
 import { TOPIC, connectClient } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
 import { SimulatedStore } from '../world/simulated-store.ts';
@@ -166,7 +171,7 @@ export class Drill {
   shortenLog(id: number, kept = 1): void {
     this.world.note('fault', hostOf(id), `the log loses all but ${kept} batches`);
     this.expectLosses();
-    this.cluster.damage.injure(id);
+    this.cluster.damage.markCorrupted(id);
     const { disk, dataDir } = this.cluster.replica(id);
     const { file, position } = defined(storedBatches(disk, dataDir, `${TOPIC}-0`)[kept], 'a batch');
     disk.shorten(`${dataDir}/${TOPIC}-0/${file}`, position);
@@ -196,11 +201,11 @@ export class Drill {
   }
 
   until(what: string, holds: () => boolean): Promise<void> {
-    return this.world.until(what, holds, WITHIN_MS, () => JSON.stringify(this.partition));
+    return this.world.until(what, holds, LIVENESS_TIMEOUT_MS, () => JSON.stringify(this.partition));
   }
 
   within<Result>(what: string, promise: Promise<Result>): Promise<Result> {
-    return this.world.within(what, WITHIN_MS, promise);
+    return this.world.within(what, LIVENESS_TIMEOUT_MS, promise);
   }
 
   untilLedBy(id: number): Promise<void> {
@@ -212,18 +217,18 @@ export class Drill {
   }
 
   /** Waits until all replicas are in sync, sends one more record, and checks that their logs are equal. */
-  async untilWhole(): Promise<void> {
+  async untilFullyReplicated(): Promise<void> {
     const { replicas } = this.partition;
     await this.untilInSync(replicas.length);
     await this.send();
     await this.untilInSync(replicas.length);
-    report(this.cluster.differences(TOPIC, 0, this.#acknowledgedEnd));
+    failOnAnomalies(this.cluster.replicaDifferences(TOPIC, 0, this.#acknowledgedEnd));
   }
 
   /** Whether the broker has all acknowledged records on stable storage. */
-  hasAll(id: number): boolean {
+  hasAllAcknowledged(id: number): boolean {
     const { disk, dataDir } = this.cluster.replica(id);
-    return durableEnd(disk, dataDir, `${TOPIC}-0`) >= this.#acknowledgedEnd;
+    return durableEndOffset(disk, dataDir, `${TOPIC}-0`) >= this.#acknowledgedEnd;
   }
 
   /** Checks that the leader epoch in a producer's acknowledgement is that of the stored batch (P2). */
@@ -233,7 +238,7 @@ export class Drill {
       ({ lastOffset }) => lastOffset >= offset,
     );
     const stored = batch && readBatchHeader(batch.bytes, 0).partitionLeaderEpoch;
-    check(
+    assertInRun(
       stored === leaderEpoch,
       `P2: offset ${offset} has epoch ${stored}, but its receipt says ${leaderEpoch}`,
     );
@@ -244,7 +249,10 @@ export class Drill {
       const { isr } = this.partition;
       for (const { id, epoch } of this.cluster.image.brokers.values()) {
         if (!isr.includes(id) || this.#mayLoseRecords || this.#wiped.has(epoch)) continue;
-        check(this.hasAll(id), `P6: broker ${id} is in sync, but lacks acknowledged records`);
+        assertInRun(
+          this.hasAllAcknowledged(id),
+          `P6: broker ${id} is in sync, but lacks acknowledged records`,
+        );
       }
       await this.world.sleep(CHECK_EVERY_MS);
     }

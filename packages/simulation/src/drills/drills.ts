@@ -53,7 +53,7 @@ const LINKS = {
   bytesPerMs: 100_000,
 };
 
-export const drillsRun: Scenario = (seed, { profile, onLog } = {}) =>
+export const drillsScenario: Scenario = (seed, { profile, onLog } = {}) =>
   simulate({ seed, onLog, network: { profile: LINKS } }, (world) => {
     const names = Object.keys(DRILLS);
     const name = profile ?? world.prng.split('drills').pick(names);

@@ -2,7 +2,7 @@
 import { defined } from '@relevo/base/assert';
 import type { TopicConfig } from '@relevo/client';
 import { storedLog } from '../checkers/log-recorder.ts';
-import { check } from '../cluster/run.ts';
+import { assertInRun } from '../cluster/run.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
@@ -83,7 +83,10 @@ async function fill(drill: Drill): Promise<void> {
 const stored = ({ cluster }: Drill): number => storedLog(cluster.replica(1), `${TOPIC}-0`).length;
 
 function checkKept(drill: Drill, count = drill.acknowledged): void {
-  check(stored(drill) >= count, `deleted during the pause: ${stored(drill)} of ${count} are left`);
+  assertInRun(
+    stored(drill) >= count,
+    `deleted during the pause: ${stored(drill)} of ${count} are left`,
+  );
 }
 
 const untilLeft = (drill: Drill, count: number): Promise<void> =>
@@ -135,7 +138,7 @@ async function keepsAll(drill: Drill): Promise<void> {
   });
   const checkAll = async (isKept: boolean, what: string): Promise<void> => {
     const wrong = Object.entries(await kept()).filter(([, is]) => is !== isKept);
-    check(wrong.length === 0, `${what}: ${wrong.map(([name]) => name).join(', ')}`);
+    assertInRun(wrong.length === 0, `${what}: ${wrong.map(([name]) => name).join(', ')}`);
   };
   /** Makes compaction run although no tombstone is due. */
   const dirty = async (): Promise<void> => {
@@ -166,7 +169,7 @@ async function aheadAndBack(drill: Drill): Promise<void> {
   await jump(drill, -YEAR_MS);
   await stopFor(drill, 10 * DAY_MS);
   const { pausedMs } = defined(drill.cluster.image.lastRun, 'the last run');
-  check(pausedMs > 0, 'the last run was left in the future, so a gap went unnoticed');
+  assertInRun(pausedMs > 0, 'the last run was left in the future, so a gap went unnoticed');
 }
 
 /** The only controller is down when the clocks jump. */
@@ -233,7 +236,7 @@ async function olderLevel(drill: Drill): Promise<void> {
   await fill(drill);
   await jump(drill, YEAR_MS);
   checkKept(drill);
-  check(drill.cluster.image.lastRun === undefined, 'older nodes could not read this record');
+  assertInRun(drill.cluster.image.lastRun === undefined, 'older nodes could not read this record');
   await endPause(drill);
   await untilLeft(drill, 0);
 }

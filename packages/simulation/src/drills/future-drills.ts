@@ -1,7 +1,7 @@
 /** Scripted clocks that nobody outvotes: a follower's is ahead, or all are wrong for a moment and leave dates in the future. */
 import { defined } from '@relevo/base/assert';
 import { storedLog } from '../checkers/log-recorder.ts';
-import { check } from '../cluster/run.ts';
+import { assertInRun } from '../cluster/run.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
@@ -75,8 +75,11 @@ async function followerAhead(drill: Drill): Promise<void> {
   await drill.until('the follower has compacted', () => count('table') === 2);
 
   await setClock(drill, 1, ERROR_MS);
-  check(count(TOPIC) === drill.acknowledged, 'the follower has deleted records by its own clock');
-  check(count('table') === 2, 'the follower has dropped a tombstone by its own clock');
+  assertInRun(
+    count(TOPIC) === drill.acknowledged,
+    'the follower has deleted records by its own clock',
+  );
+  assertInRun(count('table') === 2, 'the follower has dropped a tombstone by its own clock');
   await setClock(drill, 0, ERROR_MS);
   await drill.until('the follower deletes too', () => count(TOPIC) === 0 && count('table') === 1);
 }
@@ -92,13 +95,13 @@ async function futurePoint(drill: Drill): Promise<void> {
   await restart(drill);
   const last = await backups.create();
   const { points } = await backups.list();
-  check(points.at(-1)?.id === last.id, 'the latest point is not the last one made');
-  check(cluster.image.points.has(id), 'the point has expired early');
+  assertInRun(points.at(-1)?.id === last.id, 'the latest point is not the last one made');
+  assertInRun(cluster.image.points.has(id), 'the point has expired early');
   for (let round = 0; round < 3; round++) {
     await world.sleep(LIFETIME_MS / 2);
     await restart(drill);
   }
-  check(!cluster.image.points.has(id), 'the point from the future does not expire');
+  assertInRun(!cluster.image.points.has(id), 'the point from the future does not expire');
 }
 
 /** To a clock that is behind, a right date lies in the future too. */
@@ -109,12 +112,15 @@ async function futureDeletion(drill: Drill): Promise<void> {
   await client.admin.deleteTopic('right');
   await setClock(drill, 0, -ERROR_MS);
   await setClock(drill, 0, 0);
-  check(cluster.image.hiddenTopics.size === 1, 'a clock that was behind has purged a topic early');
+  assertInRun(
+    cluster.image.hiddenTopics.size === 1,
+    'a clock that was behind has purged a topic early',
+  );
   await setClock(drill, 0, ERROR_MS);
   await client.admin.deleteTopic('ahead');
   await setClock(drill, 0, 0);
   await world.sleep(LIFETIME_MS);
-  check(cluster.image.hiddenTopics.size === 0, 'the topic from the future is not purged');
+  assertInRun(cluster.image.hiddenTopics.size === 0, 'the topic from the future is not purged');
 }
 
 /** The log starts with records that its leader has stamped while its clock was ahead. */
@@ -136,13 +142,19 @@ async function futureRecords(drill: Drill, config: Partial<typeof TIERED>): Prom
   await setClocks(0);
   await drill.send();
   await world.sleep(LIFETIME_MS - 2 * WATCH_MS);
-  check((await start()) === 0, 'records from the future have expired early');
+  assertInRun((await start()) === 0, 'records from the future have expired early');
   await world.sleep(2 * WATCH_MS);
-  check((await start()) === dated, 'retention does not delete just the records from the future');
+  assertInRun(
+    (await start()) === dated,
+    'retention does not delete just the records from the future',
+  );
   await world.sleep(2 * LIFETIME_MS);
-  check((await start()) === dated + 1, 'retention has stopped behind records from the future');
+  assertInRun(
+    (await start()) === dated + 1,
+    'retention has stopped behind records from the future',
+  );
   const kept = storedLog(cluster.replica(1), `${TOPIC}-0`);
-  check(kept.length === 0, 'the follower keeps the records from the future');
+  assertInRun(kept.length === 0, 'the follower keeps the records from the future');
 }
 
 /** The broker that began the back-off is gone when the clock is back. */
@@ -161,7 +173,7 @@ async function futureBackoff(drill: Drill): Promise<void> {
   cluster.process(0).clock.wallOffsetMs = 0;
   await drill.boot(0);
   await drill.within('the back-off from the future ends', jobs.next());
-  check(world.nowMs - releasedMs >= WATCH_MS, 'the back-off has ended early');
+  assertInRun(world.nowMs - releasedMs >= WATCH_MS, 'the back-off has ended early');
 }
 
 async function futureTick(drill: Drill): Promise<void> {
@@ -176,7 +188,7 @@ async function futureTick(drill: Drill): Promise<void> {
   await setClock(drill, 0, 0);
   const before = await written();
   await drill.world.sleep(WATCH_MS);
-  check((await written()) === before, 'the schedule repeats ticks');
+  assertInRun((await written()) === before, 'the schedule repeats ticks');
   const [schedule] = await admin.schedules.list();
-  check(schedule?.problem !== undefined, 'the schedule waits in silence');
+  assertInRun(schedule?.problem !== undefined, 'the schedule waits in silence');
 }

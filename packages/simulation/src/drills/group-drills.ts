@@ -1,5 +1,5 @@
 /** Drills of group coordinators, with members of the classic protocol. */
-import { check } from '../cluster/run.ts';
+import { assertInRun } from '../cluster/run.ts';
 import { KAFKA_SETTINGS, KafkaClients } from '../workloads/kafka/kafka-clients.ts';
 import { KafkaGroup } from '../workloads/kafka/kafka-group.ts';
 import { TOPIC } from '../workloads/workload.ts';
@@ -58,7 +58,7 @@ async function unawareCoordinator(drill: Drill): Promise<void> {
   disk.capacityBytes = disk.usedBytes;
   await commit(drill, other, 2);
   const offsets = await one.committed([0]);
-  check(offsets?.get(0) !== 1, 'P7: a replaced coordinator has returned an old offset');
+  assertInRun(offsets?.get(0) !== 1, 'P7: a replaced coordinator has returned an old offset');
 }
 
 /** A group coordinator is isolated while a rebalance is due to end. The rebalance must end once it is reconnected. */
@@ -83,7 +83,7 @@ async function unwrittenAssignment(drill: Drill): Promise<void> {
   await drill.until('it is out of sync', () => drill.partitionOf(OFFSETS).isr.length < 3);
   const join = async (member: KafkaGroup): Promise<void> => {
     for (let attempt = 0; attempt < 3; attempt++)
-      check((await member.join()) === undefined, 'G1: a member got an unwritten assignment');
+      assertInRun((await member.join()) === undefined, 'G1: a member got an unwritten assignment');
   };
   await Promise.all(members.map(join));
 }

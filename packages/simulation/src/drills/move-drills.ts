@@ -4,8 +4,8 @@ import { errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import { MovesService, alterMovesRequest } from '@relevo/rpc/gen/client/moves';
-import { check } from '../cluster/run.ts';
-import { WITHIN_MS, addressOf, hostOf } from '../cluster/simulated-cluster.ts';
+import { assertInRun } from '../cluster/run.ts';
+import { LIVENESS_TIMEOUT_MS, addressOf, hostOf } from '../cluster/simulated-cluster.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
@@ -44,7 +44,7 @@ function withMoves(run: (drill: Drill, move: Move) => Promise<void>): DrillScrip
         });
         const channel = defined(channels[through], 'the broker');
         const answer = await channel.call(MovesService.alterMoves, request, {
-          deadlineMs: WITHIN_MS,
+          deadlineMs: LIVENESS_TIMEOUT_MS,
         });
         return errorCodeOf(answer.results[0]?.error ?? -1);
       });
@@ -64,17 +64,17 @@ async function removedAndAdded(drill: Drill, move: Move): Promise<void> {
   await world.sleep(200);
   const reconnectController = drill.cut(1, 0);
   reconnectFollower();
-  await drill.until('the new replica has caught up', () => drill.hasAll(2));
+  await drill.until('the new replica has caught up', () => drill.hasAllAcknowledged(2));
   await world.sleep(200);
   reconnectFollower = drill.cut(1, 2);
   await move(CANCEL);
-  await drill.until('it has deleted its log', () => !drill.hasAll(2));
+  await drill.until('it has deleted its log', () => !drill.hasAllAcknowledged(2));
   await move([1, 2]);
   await world.sleep(2_000);
   reconnectController();
   await world.sleep(3_000);
   reconnectFollower();
-  await drill.untilWhole();
+  await drill.untilFullyReplicated();
 }
 
 /** The new replica of an idle partition learns of the move before the leader does. */
@@ -98,7 +98,7 @@ async function interruptedDeletion(drill: Drill, move: Move): Promise<void> {
   disk.unhang();
   await move([1, 0, 2]);
   await drill.boot(2);
-  await drill.untilWhole();
+  await drill.untilFullyReplicated();
 }
 
 /** Cancelling a reassignment must fail if only one of the new replicas has all records. */
@@ -109,10 +109,10 @@ async function lateCancel(drill: Drill, move: Move): Promise<void> {
   await drill.untilInSync(2);
   await drill.kill(1);
   await drill.send();
-  check((await move(CANCEL)) !== 'NONE', 'M1: a cancel has removed the only complete copy');
+  assertInRun((await move(CANCEL)) !== 'NONE', 'M1: a cancel has removed the only complete copy');
   await drill.boot(1, 2);
   await drill.until('the move is done', () => drill.partition.replicas.length === 2);
-  await drill.untilWhole();
+  await drill.untilFullyReplicated();
 }
 
 /** A frozen broker reads a reassignment request only after the operator has cancelled it via another broker. */
@@ -125,8 +125,11 @@ async function lateMove(drill: Drill, move: Move): Promise<void> {
   await move(CANCEL);
   frozen.resume();
   await late;
-  check(drill.partition.replicas.join() === '1', 'K9: a move has started after its cancellation');
-  await drill.untilWhole();
+  assertInRun(
+    drill.partition.replicas.join() === '1',
+    'K9: a move has started after its cancellation',
+  );
+  await drill.untilFullyReplicated();
 }
 
 /** A move must not leave a partition in fewer racks than `min.insync.racks`. */
@@ -136,8 +139,8 @@ async function moveIntoOneRack(drill: Drill, move: Move): Promise<void> {
   await drill.createTopic([1, 2], { 'min.insync.racks': 2 });
   await move([1, 0]);
   await drill.world.sleep(2_000);
-  check(drill.partition.isr.includes(2), 'Z2: a move has left the partition in one rack');
-  await drill.untilWhole();
+  assertInRun(drill.partition.isr.includes(2), 'Z2: a move has left the partition in one rack');
+  await drill.untilFullyReplicated();
 }
 
 /** A reassignment removes the leader while it is cut off from the controller. It must serve no stale reads. */
@@ -153,7 +156,9 @@ async function unawareFormerLeader(drill: Drill, move: Move): Promise<void> {
   await removeUnaware(drill, async () => {
     await move([0, 2, 1]);
     const election = { topic: TOPIC, partitions: [] };
-    await channel.call(AdminService.electPreferredLeaders, election, { deadlineMs: WITHIN_MS });
+    await channel.call(AdminService.electPreferredLeaders, election, {
+      deadlineMs: LIVENESS_TIMEOUT_MS,
+    });
     await move([0, 2]);
   });
 }
@@ -184,5 +189,5 @@ async function removeUnaware(drill: Drill, remove: () => Promise<unknown>): Prom
   repair();
   await sent;
   await drill.until('the move is done', () => !drill.partition.replicas.includes(1));
-  await drill.untilWhole();
+  await drill.untilFullyReplicated();
 }

@@ -2,11 +2,11 @@
 import { defined } from '@relevo/base/assert';
 import { groupPartition } from '@relevo/domain/groups-topic';
 import { storedLog } from '../checkers/log-recorder.ts';
-import { check } from '../cluster/run.ts';
+import { assertInRun } from '../cluster/run.ts';
 import { hostOf } from '../cluster/simulated-cluster.ts';
 import { MqttDevice } from '../workloads/mqtt/mqtt-device.ts';
 import { MqttLink } from '../workloads/mqtt/mqtt-link.ts';
-import { MQTT_SETTINGS, mqttAddressOf, mqttStage } from '../workloads/mqtt/mqtt-workload.ts';
+import { MQTT_SETTINGS, mqttAddressOf, mqttContext } from '../workloads/mqtt/mqtt-workload.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
@@ -29,7 +29,7 @@ async function connect(
 ): Promise<MqttDevice> {
   const { world, prng } = drill;
   const actor = {
-    stage: mqttStage(world, [broker]),
+    stage: mqttContext(world, [broker]),
     name,
     prng,
     ports: await world.boot(`${name}-${broker}`),
@@ -58,7 +58,7 @@ async function laggingRetained(drill: Drill): Promise<void> {
   await drill.world.sleep(300).then(repair);
   const { received } = defined(device.actor.stage.history.sessions[0], 'the session');
   await drill.until('the retained message arrives', () => received.length > 0);
-  check(received[0]?.payload === 'new', 'D5: the lamp gets the old value');
+  assertInRun(received[0]?.payload === 'new', 'D5: the lamp gets the old value');
 }
 
 /**
@@ -95,7 +95,7 @@ async function unansweredConnect(drill: Drill): Promise<void> {
     (batch) => batch.records,
   );
   const { length } = records.filter(({ value }) => value === will.payload);
-  check(length === 1, `D6: one will is due, and the log has ${length} of it`);
+  assertInRun(length === 1, `D6: one will is due, and the log has ${length} of it`);
 }
 
 /** Creates the topic on a broker that does not coordinate the session of `lamp`, and connects that device there. */
@@ -121,7 +121,7 @@ async function unstoredDelivery(drill: Drill): Promise<void> {
   const repair = drill.cut(coordinator, leader);
   sender.publish({ name: 'state', payload: 'on', qos: 1, retain: false });
   await drill.world.sleep(400);
-  check(received.length === 0, 'D2: lamp gets a message whose packet id is not stored');
+  assertInRun(received.length === 0, 'D2: lamp gets a message whose packet id is not stored');
   repair();
   await drill.until('the message arrives', () => received.length > 0);
 }
@@ -141,5 +141,5 @@ async function repeatedOutbox(drill: Drill): Promise<void> {
   );
   await drill.kill(coordinator);
   await drill.world.sleep(8_000);
-  check(copies() === 1, `D2: a message with QoS 2 is ${copies()} times in the log`);
+  assertInRun(copies() === 1, `D2: a message with QoS 2 is ${copies()} times in the log`);
 }

@@ -4,7 +4,7 @@ import type { Socket } from '@relevo/base/ports';
 import { generate, parser } from 'mqtt-packet';
 import type { IConnectPacket, Packet, QoS } from 'mqtt-packet';
 import { storedLog } from '../checkers/log-recorder.ts';
-import { check } from '../cluster/run.ts';
+import { assertInRun } from '../cluster/run.ts';
 import { MQTT_SETTINGS, mqttAddressOf } from '../workloads/mqtt/mqtt-workload.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
@@ -107,7 +107,7 @@ async function lateConnect(drill: Drill): Promise<void> {
   await drill.world.sleep(2_000);
   for (const link of late) link.destroy();
   await checkEnds(drill, devices, 'online');
-  check(
+  assertInRun(
     links.every(({ got }) => !got.includes('end')),
     'D10: a late CONNECT has taken a session',
   );
@@ -169,6 +169,6 @@ async function checkEnds(drill: Drill, devices: readonly Device[], end: string):
   );
   for (const { name } of devices) {
     const states = log.flatMap(({ key, value }) => (key === name ? value : [])).join(' ');
-    check(states.endsWith(end), `D10: ${name} has the states "${states}"`);
+    assertInRun(states.endsWith(end), `D10: ${name} has the states "${states}"`);
   }
 }

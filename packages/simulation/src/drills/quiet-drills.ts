@@ -2,8 +2,8 @@
 import { defined } from '@relevo/base/assert';
 import type { Partition } from '@relevo/replicas/partition';
 import { hasClosedFiles, replicasOn } from '../checkers/quiet-checker.ts';
-import { check } from '../cluster/run.ts';
-import { QUIET_INJURIES, injureQuiet } from '../faults/quiet-injuries.ts';
+import { assertInRun } from '../cluster/run.ts';
+import { IDLE_REPLICA_DAMAGE, damageIdleReplica } from '../faults/quiet-injuries.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
@@ -42,17 +42,19 @@ async function damageWhileQuiet(drill: Drill, id: number): Promise<void> {
   await drill.createTopic(REPLICAS);
   await untilClosed(drill);
   drill.expectLosses();
-  const injury = prng.pick(QUIET_INJURIES.filter((each) => each !== 'flipped bit in any batch'));
-  injureQuiet(cluster, id, replicaOn(drill, id), injury, prng);
+  const injury = prng.pick(
+    IDLE_REPLICA_DAMAGE.filter((each) => each !== 'flipped bit in any batch'),
+  );
+  damageIdleReplica(cluster, id, replicaOn(drill, id), injury, prng);
 }
 
 async function untilHealed(drill: Drill): Promise<void> {
   await drill.send();
-  await drill.cluster.until(() => drill.cluster.unhealthy());
+  await drill.cluster.until(() => drill.cluster.healthProblems());
   await drill.until('the damage is repaired', () =>
-    REPLICAS.every((id) => !replicaOn(drill, id).isDamagedInPart),
+    REPLICAS.every((id) => !replicaOn(drill, id).isPartlyDamaged),
   );
-  await drill.untilWhole();
+  await drill.untilFullyReplicated();
 }
 
 /** An idle replica's closed files are damaged, and the next append makes it reopen them. */
@@ -79,16 +81,16 @@ async function newCopyWhileCutOff(drill: Drill): Promise<void> {
   await untilClosed(drill);
   const heal = drill.cut(1, 2);
   drill.expectLosses();
-  injureQuiet(drill.cluster, 2, replicaOn(drill, 2), 'lost directory', drill.prng);
+  damageIdleReplica(drill.cluster, 2, replicaOn(drill, 2), 'lost directory', drill.prng);
   await drill.untilInSync(2);
   await drill.until('the new copy is usable', () => {
     const topic = drill.cluster.image.topicsByName.get(TOPIC);
     return topic?.partitions[0]?.offline.length === 0;
   });
   await drill.world.sleep(2_000);
-  check(!drill.partition.isr.includes(2), 'P4: a replica with an empty log is in sync');
+  assertInRun(!drill.partition.isr.includes(2), 'P4: a replica with an empty log is in sync');
   heal();
-  await drill.untilWhole();
+  await drill.untilFullyReplicated();
 }
 
 /** Retention must delete expired records even if the idle replicas have closed their files. */

@@ -1,7 +1,7 @@
 /** Drills of the controllers' quorum. */
 import { ApiError } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
-import { check } from '../cluster/run.ts';
+import { assertInRun } from '../cluster/run.ts';
 import { addressOf } from '../cluster/simulated-cluster.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
@@ -29,9 +29,12 @@ const untilElected = (drill: Drill, ids: readonly number[]): Promise<void> =>
 /** The leader's heartbeats arrive, but it hears no answers. It must step down. */
 async function deafController(drill: Drill): Promise<void> {
   const [leader, ...others] = drill.roles();
-  drill.cluster.cut(leader, { out: false, into: true });
+  drill.cluster.isolate(leader, { out: false, into: true });
   await drill.world.sleep(CUT_MS);
-  check(drill.quorum(leader).controllerId !== leader, `no-majority: node ${leader} still leads`);
+  assertInRun(
+    drill.quorum(leader).controllerId !== leader,
+    `no-majority: node ${leader} still leads`,
+  );
   await untilElected(drill, others);
 }
 
@@ -39,11 +42,14 @@ async function deafController(drill: Drill): Promise<void> {
 async function deafVoter(drill: Drill): Promise<void> {
   const [leader, deaf] = drill.roles();
   const { term } = drill.quorum(leader);
-  const repair = drill.cluster.cut(deaf, { out: false, into: true });
+  const repair = drill.cluster.isolate(deaf, { out: false, into: true });
   await drill.world.sleep(CUT_MS);
   repair();
   await drill.world.sleep(CUT_MS);
-  check(drill.quorum(leader).term === term, `needless-election: node ${deaf} ended term ${term}`);
+  assertInRun(
+    drill.quorum(leader).term === term,
+    `needless-election: node ${deaf} ended term ${term}`,
+  );
 }
 
 /** Two voters restart without the quorum's leader in `controller.quorum.voters`. The cluster must keep working. */
@@ -57,7 +63,7 @@ async function unlistedLeader(drill: Drill): Promise<void> {
     await drill.boot(id);
   }
   drill.world.note('phase', 'scenario', `node ${leader} is not listed any more`);
-  await drill.untilWhole();
+  await drill.untilFullyReplicated();
 }
 
 /** The active controller's process is paused. The other voters must elect a new one. */
@@ -86,7 +92,7 @@ async function slowFirstCommit(drill: Drill): Promise<void> {
   await drill.until('the topic is committed', () =>
     drill.parts(old).image().topicsByName.has('late'),
   );
-  cluster.cut(old, { out: true, into: true });
+  cluster.isolate(old, { out: true, into: true });
   const { fields } = await world.untilLogged(
     ({ event }) => event === 'leader of the quorum elected',
     30_000,
@@ -97,7 +103,7 @@ async function slowFirstCommit(drill: Drill): Promise<void> {
   await world.sleep(1_000);
   cluster.process(follower).disk.unhang();
   const [{ status }] = await drill.within('the new controller answers', answers);
-  check(status === 'rejected', 'K3: the new controller does not know a committed topic');
+  assertInRun(status === 'rejected', 'K3: the new controller does not know a committed topic');
 }
 
 /** The leader dies, and the election needs the vote of a learner that has not heard of its promotion. */
@@ -125,7 +131,7 @@ async function unsyncedMajority(drill: Drill): Promise<void> {
   for (const id of [leader, follower]) drill.hangDisk(id);
   const created = drill.createTopic([0, 1, 2]);
   await drill.world.sleep(300);
-  check(
+  assertInRun(
     drill.quorum(leader).committedIndex === committedIndex,
     'K2: an entry is committed, but is on one disk only',
   );
@@ -139,7 +145,7 @@ async function snapshotRestart(drill: Drill): Promise<void> {
   const id = drill.prng.pick(drill.cluster.ids);
   await drill.kill(id);
   await drill.boot(id);
-  await drill.untilWhole();
+  await drill.untilFullyReplicated();
 }
 
 /** An internal topic is needed before all brokers are up. It must not be created with too few replicas (KIP-115). */
@@ -153,7 +159,7 @@ async function earlyInternalTopic(drill: Drill): Promise<void> {
   await drill.boot(2);
   await internalTopics.ensure(topic);
   const count = internalTopics.find(topic.name)?.partitions[0]?.replicas.length;
-  check(count === 3, `too-few-replicas: the topic has ${count} of 3`);
+  assertInRun(count === 3, `too-few-replicas: the topic has ${count} of 3`);
 }
 
 /** Decommissioning a node removes it from the quorum. Cancelling that must make it a voter again. */

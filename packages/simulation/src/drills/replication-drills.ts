@@ -1,6 +1,6 @@
 /** Drills of truncation, in-sync sets, elections and disks. */
 import { messageOf } from '@relevo/base/errors';
-import { check } from '../cluster/run.ts';
+import { assertInRun } from '../cluster/run.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 
@@ -61,7 +61,7 @@ async function followerRestart(drill: Drill): Promise<void> {
   // The follower is also the controller, so nobody removes it from the in-sync set meanwhile.
   await drill.kill(0);
   await drill.boot(0);
-  await drill.untilWhole();
+  await drill.untilFullyReplicated();
 }
 
 /** After unclean elections, two replicas write different records at the same offsets. They must converge (KIP-279). */
@@ -79,21 +79,21 @@ async function fastElections(drill: Drill): Promise<void> {
   await drill.boot(1);
   await drill.untilLedBy(1);
   await drill.boot(2);
-  await drill.untilWhole();
+  await drill.untilFullyReplicated();
 }
 
 /** A replaced leader comes back with a record that no other replica has. It must only truncate its log. */
 async function unreplicatedTail(drill: Drill): Promise<void> {
   await drill.createTopic([1, 2, 0]);
-  const repair = drill.cluster.cut(1, { out: true, into: true }, []);
+  const repair = drill.cluster.isolate(1, { out: true, into: true }, []);
   await drill.send(2);
   repair();
   const { level, event } = await drill.world.untilLogged(
     (line) => line.level === 'error' || line.event === 'truncated to follow the leader',
     30_000,
   );
-  check(level !== 'error', `P5: instead of a truncation, a broker logged: ${event}`);
-  await drill.untilWhole();
+  assertInRun(level !== 'error', `P5: instead of a truncation, a broker logged: ${event}`);
+  await drill.untilFullyReplicated();
 }
 
 /** A leader cannot reach the controller to remove a follower from the ISR. It must keep waiting for that follower. */
@@ -103,7 +103,7 @@ async function pendingShrink(drill: Drill): Promise<void> {
   // Send the second record while the leader's request to shrink the ISR is still unanswered.
   await Promise.all([drill.send(), drill.world.sleep(900).then(() => drill.send())]);
   repair();
-  await drill.untilWhole();
+  await drill.untilFullyReplicated();
 }
 
 /** A follower loses its disk while the leader's request to add it to the ISR is delayed (KIP-903). */
@@ -114,7 +114,7 @@ async function lateProposal(drill: Drill): Promise<void> {
   await drill.send();
   const reconnectController = drill.cut(1, 0);
   reconnectFollower();
-  await drill.until('the follower has caught up', () => drill.hasAll(2));
+  await drill.until('the follower has caught up', () => drill.hasAllAcknowledged(2));
   await world.sleep(200);
   reconnectFollower = drill.cut(1, 2);
   await drill.kill(2);
@@ -123,7 +123,7 @@ async function lateProposal(drill: Drill): Promise<void> {
   reconnectController();
   await world.sleep(2_000);
   reconnectFollower();
-  await drill.untilWhole();
+  await drill.untilFullyReplicated();
 }
 
 /** The last in-sync replica dies while the eligible leader replica is dead too. */
@@ -134,7 +134,7 @@ async function allReplicasDown(drill: Drill): Promise<void> {
   await drill.kill(1);
   await drill.untilLedBy(-1);
   await drill.boot(1, 2);
-  await drill.untilWhole();
+  await drill.untilFullyReplicated();
 }
 
 /** Broker 2 hands leadership to broker 1, which has a longer log but then loses its disk. Broker 2 must lead again. */
@@ -159,9 +159,9 @@ async function gaveWay(drill: Drill): Promise<void> {
   repair();
   drill.wipeDisk(1);
   await drill.boot(1);
-  check(drill.partition.leader !== -1, 'liveness: the only intact replica does not lead');
+  assertInRun(drill.partition.leader !== -1, 'liveness: the only intact replica does not lead');
   await sent;
-  await drill.untilWhole();
+  await drill.untilFullyReplicated();
 }
 
 /** All brokers restart, and two that have lost records start first. The third one's records must survive. */
@@ -183,9 +183,9 @@ async function twoShortLogs(drill: Drill): Promise<void> {
   await drill.boot(0);
   const offset = await drill.within('the record has an outcome', outcome);
   await world.sleep(2_000);
-  const isKept = offset >= acknowledged && cluster.ids.every((id) => drill.hasAll(id));
-  check(isKept, 'lost-write: the intact replica has followed those with short logs');
-  await drill.untilWhole();
+  const isKept = offset >= acknowledged && cluster.ids.every((id) => drill.hasAllAcknowledged(id));
+  assertInRun(isKept, 'lost-write: the intact replica has followed those with short logs');
+  await drill.untilFullyReplicated();
 }
 
 /** Leader 1 restarts with records missing, while in-sync replica 2 is down. Replica 0 is up, but outside the ISR. */
@@ -204,9 +204,9 @@ async function withOutsider(
   await world.sleep(awayMs);
   await drill.boot(2);
   await drill.untilInSync(3);
-  const isKept = cluster.ids.every((id) => drill.hasAll(id));
-  check(isKept, 'lost-write: the intact replicas have followed the one with a short log');
-  await drill.untilWhole();
+  const isKept = cluster.ids.every((id) => drill.hasAllAcknowledged(id));
+  assertInRun(isKept, 'lost-write: the intact replicas have followed the one with a short log');
+  await drill.untilFullyReplicated();
 }
 
 /** A leader restarts with records missing that a consumer has read. It must not call them lost while a peer may have them. */
@@ -227,9 +227,12 @@ async function readerAhead(drill: Drill): Promise<void> {
   await drill.boot(1);
   await world.sleep(3_000);
   await drill.boot(2);
-  await drill.untilWhole();
+  await drill.untilFullyReplicated();
   const got = await drill.within('the consumer goes on', outcome);
-  check(got === `offset ${acknowledged}`, `instead of the next record, the consumer got ${got}`);
+  assertInRun(
+    got === `offset ${acknowledged}`,
+    `instead of the next record, the consumer got ${got}`,
+  );
 }
 
 /** The preferred replica comes back, and must keep up for a while before it leads again. */
@@ -242,18 +245,21 @@ async function handBack(drill: Drill): Promise<void> {
   const joinedMs = drill.world.nowMs;
   await drill.untilLedBy(1);
   const afterMs = Math.round(drill.world.nowMs - joinedMs);
-  check(afterMs > 0.9 * HAND_BACK_MS, `early-hand-back: it leads after ${afterMs} ms in sync`);
-  await drill.untilWhole();
+  assertInRun(
+    afterMs > 0.9 * HAND_BACK_MS,
+    `early-hand-back: it leads after ${afterMs} ms in sync`,
+  );
+  await drill.untilFullyReplicated();
 }
 
 /** The controller hears the leader, but the leader hears nobody. It must be replaced when its session ends. */
 async function deafLeader(drill: Drill): Promise<void> {
   await drill.createTopic([1, 2, 0]);
-  const repair = drill.cluster.cut(1, { out: false, into: true });
+  const repair = drill.cluster.isolate(1, { out: false, into: true });
   await drill.world.sleep(3_000);
-  check(drill.partition.leader !== 1, 'liveness: a broker that hears nobody still leads');
+  assertInRun(drill.partition.leader !== 1, 'liveness: a broker that hears nobody still leads');
   repair();
-  await drill.untilWhole();
+  await drill.untilFullyReplicated();
 }
 
 /** An idle leader's disk hangs, but its process is healthy. Another replica must take over. */
@@ -266,7 +272,7 @@ async function hungDisk(drill: Drill): Promise<void> {
   );
   await drill.send();
   drill.cluster.process(1).disk.unhang();
-  await drill.untilWhole();
+  await drill.untilFullyReplicated();
 }
 
 /** A sync of the journal fails. Its records must be made durable in their segment before they are acknowledged. */
@@ -279,8 +285,11 @@ async function failedJournalSync(drill: Drill): Promise<void> {
   drill.world.note('fault', 'broker-1', 'the next sync of the journal fails');
   drill.cluster.process(1).disk.fail({ operation: 'datasync', path: /journal/ });
   await drill.send();
-  check(drill.hasAll(1), 'P6: a record was acknowledged after its sync had failed');
-  await drill.untilWhole();
+  assertInRun(
+    drill.hasAllAcknowledged(1),
+    'P6: a record was acknowledged after its sync had failed',
+  );
+  await drill.untilFullyReplicated();
 }
 
 /** Retention wants to delete the only durable segment while the first sync of the next one hangs. Then the power fails. */
@@ -312,11 +321,14 @@ async function fullDisk(drill: Drill): Promise<void> {
   const [last] = (
     await Promise.allSettled(Array.from({ length: 24 }, () => producer.send(record)))
   ).slice(-1);
-  check(last?.status === 'rejected', 'no-reserve: more was acknowledged than the disk can hold');
+  assertInRun(
+    last?.status === 'rejected',
+    'no-reserve: more was acknowledged than the disk can hold',
+  );
   const freeBytes = disk.capacityBytes - disk.usedBytes;
-  check(freeBytes > 0.9 * RESERVE_BYTES, `no-reserve: only ${freeBytes} bytes are free`);
+  assertInRun(freeBytes > 0.9 * RESERVE_BYTES, `no-reserve: only ${freeBytes} bytes are free`);
   await drill.kill(1);
   await drill.boot(1);
   disk.capacityBytes *= 10;
-  await drill.untilWhole();
+  await drill.untilFullyReplicated();
 }

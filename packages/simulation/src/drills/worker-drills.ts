@@ -3,7 +3,7 @@ import { defined } from '@relevo/base/assert';
 import type { Channel, StreamEvents, Transport } from '@relevo/base/ports';
 import { Relevo } from '@relevo/client';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
-import { check } from '../cluster/run.ts';
+import { assertInRun } from '../cluster/run.ts';
 import { addressOf } from '../cluster/simulated-cluster.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
@@ -48,7 +48,7 @@ interface WorkerOptions {
 /** A planned move must not cost a job, although all the worker's metadata comes from a broker that is cut off. */
 async function staleWorker(drill: Drill): Promise<void> {
   const starts = await moveUnderStaleWorker(drill, { informant: 2 });
-  check(
+  assertInRun(
     starts.every(({ by, signal }) => by === 'one' && !signal.aborted),
     'S8: a worker has lost a job in a planned move',
   );
@@ -58,8 +58,11 @@ async function staleWorker(drill: Drill): Promise<void> {
 async function staleOlderWorker(drill: Drill): Promise<void> {
   const starts = await moveUnderStaleWorker(drill, { informant: 2, isOlder: true });
   const stopped = starts.filter(({ signal }) => signal.aborted).map(({ partition }) => partition);
-  check(stopped.join() === '0', `S8: the jobs of partitions [${stopped.join()}] were stopped`);
-  check(starts.length === 3, 'liveness: the other worker has not got the job');
+  assertInRun(
+    stopped.join() === '0',
+    `S8: the jobs of partitions [${stopped.join()}] were stopped`,
+  );
+  assertInRun(starts.length === 3, 'liveness: the other worker has not got the job');
 }
 
 async function moveUnderStaleWorker(drill: Drill, options: WorkerOptions): Promise<Start[]> {
@@ -113,12 +116,15 @@ async function steppingWorker(drill: Drill): Promise<void> {
   for (const stepMs of [800, 800, 800, 800, 6_000, 2_500, 2_500, 2_500, 800, 800, 800])
     await step(stepMs);
   const isRunning = (): boolean => starts.some(({ signal }) => !signal.aborted);
-  check(!starts.some(({ signal }) => signal.aborted), 'a blocked worker has dropped its jobs');
+  assertInRun(
+    !starts.some(({ signal }) => signal.aborted),
+    'a blocked worker has dropped its jobs',
+  );
   const stepMs = prng.between(700, 800);
   const cutMs = world.nowMs;
   world.cut('one', drill.cluster.hosts);
   while (isRunning()) {
-    check(world.nowMs - cutMs < 2_500, 'S8: a worker that is cut off goes on with its jobs');
+    assertInRun(world.nowMs - cutMs < 2_500, 'S8: a worker that is cut off goes on with its jobs');
     await step(stepMs);
   }
 }
@@ -144,7 +150,7 @@ async function createQueue(
 }
 
 async function cutOffAndWait(drill: Drill, id: number): Promise<void> {
-  drill.cluster.cut(id, { out: true, into: true }, ['client']);
+  drill.cluster.isolate(id, { out: true, into: true }, ['client']);
   await drill.until('the broker has lost its lease', () => !drill.cluster.serves(id));
   await drill.world.sleep(2_000);
 }

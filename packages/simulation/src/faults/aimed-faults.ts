@@ -1,12 +1,12 @@
 /** Injects faults into brokers and clients. A fault can be timed to hit a leader as it writes a certain batch. */
-import type { Appended } from '../checkers/log-recorder.ts';
+import type { AppendedBatches } from '../checkers/log-recorder.ts';
 import type { CheckedCluster } from '../cluster/checked-cluster.ts';
-import { WITHIN_MS, hostOf } from '../cluster/simulated-cluster.ts';
+import { LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 import type { World } from '../world/world.ts';
 
 /** Named predicates on batches. A fault can wait until a batch is written that matches one of them. */
-export type Triggers = Readonly<Record<string, (batch: Appended) => boolean>>;
+export type BatchTriggers = Readonly<Record<string, (batch: AppendedBatches) => boolean>>;
 
 const TRIGGER_MS = 700;
 /** How long index writes fail. It is long enough for a segment roll, which writes the transaction index. */
@@ -22,7 +22,7 @@ const BROKER_FAULTS = [
   'failed index write',
 ] as const;
 
-export class Faults {
+export class TargetedFaults {
   readonly #world: World;
   readonly #cluster: CheckedCluster;
   readonly #prng: Prng;
@@ -34,7 +34,7 @@ export class Faults {
   }
 
   /** Picks a predicate, and waits for a matching batch. Returns the broker that wrote it, or any after a timeout. */
-  async aim(triggers: Triggers): Promise<number> {
+  async waitForTrigger(triggers: BatchTriggers): Promise<number> {
     const world = this.#world;
     const [trigger, matches] = this.#prng.pick(Object.entries(triggers));
     const written = new Promise<number>((resolve) => {
@@ -50,17 +50,19 @@ export class Faults {
   }
 
   /** Applies a random fault to a broker, or to all of them. Resolves when the fault is over. */
-  async hurtBroker(id: number): Promise<void> {
+  async injectBrokerFault(id: number): Promise<void> {
     const world = this.#world;
     const cluster = this.#cluster;
     const fault = this.#prng.pick(BROKER_FAULTS);
     world.count(`fault of a broker: ${fault}`);
     if (fault === 'power cut of all') {
       await Promise.all(
-        cluster.ids.map((each) => this.#hurt(hostOf(each), 'power cut', () => cluster.boot(each))),
+        cluster.ids.map((each) =>
+          this.#injectFault(hostOf(each), 'power cut', () => cluster.boot(each)),
+        ),
       );
     } else if (fault === 'stop') {
-      await world.within(`broker ${id} has stopped`, WITHIN_MS, cluster.stop(id));
+      await world.within(`broker ${id} has stopped`, LIVENESS_TIMEOUT_MS, cluster.stop(id));
       cluster.boot(id);
     } else if (fault === 'failed index write') {
       const { disk } = cluster.process(id);
@@ -68,10 +70,10 @@ export class Faults {
       disk.fail({ operation: 'write', path: /\.txnindex/, times: 2 });
       await world.sleep(BAD_DISK_MS);
       disk.clearFaults();
-      await this.#hurt(hostOf(id), 'kill', () => cluster.boot(id));
+      await this.#injectFault(hostOf(id), 'kill', () => cluster.boot(id));
     } else if (fault === 'broken connections') {
       for (const { name } of world.processes) world.network.breakConnections(hostOf(id), name);
-    } else await this.#hurt(hostOf(id), fault, () => cluster.boot(id));
+    } else await this.#injectFault(hostOf(id), fault, () => cluster.boot(id));
   }
 
   /**
@@ -81,9 +83,17 @@ export class Faults {
   async hideElection(preferred: number, standIn: () => number | undefined): Promise<void> {
     const world = this.#world;
     const cluster = this.#cluster;
-    await world.within(`broker ${preferred} has stopped`, WITHIN_MS, cluster.stop(preferred));
+    await world.within(
+      `broker ${preferred} has stopped`,
+      LIVENESS_TIMEOUT_MS,
+      cluster.stop(preferred),
+    );
     cluster.boot(preferred);
-    await world.until('all replicas are in sync', () => standIn() !== undefined, WITHIN_MS);
+    await world.until(
+      'all replicas are in sync',
+      () => standIn() !== undefined,
+      LIVENESS_TIMEOUT_MS,
+    );
     world.count('fault of a broker: hidden election');
     await world.sleep(this.#prng.between(0, cluster.config(preferred)['leader.handback.delay.ms']));
     const id = standIn() ?? preferred;
@@ -125,13 +135,13 @@ export class Faults {
   }
 
   /** Applies a random fault to a client's process. Resolves when the fault is over. */
-  hurtClient(name: string, boot: () => void): Promise<void> {
+  injectClientFault(name: string, boot: () => void): Promise<void> {
     const fault = this.#prng.pick(PROCESS_FAULTS);
     this.#world.count(`fault of a client: ${fault}`);
-    return this.#hurt(name, fault, boot);
+    return this.#injectFault(name, fault, boot);
   }
 
-  async #hurt(
+  async #injectFault(
     name: string,
     fault: (typeof PROCESS_FAULTS)[number],
     boot: () => void,

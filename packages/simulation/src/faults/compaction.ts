@@ -41,7 +41,7 @@ export interface Compaction {
 }
 
 /** Compacts all segments of a closed log except the last, which a broker would still write to. */
-export function compact({ disk, directory, keeps, merged = 1 }: Compaction): void {
+export function compactClosedLog({ disk, directory, keeps, merged = 1 }: Compaction): void {
   const pathOf = (base: number, suffix: string): string =>
     `${directory}/${offsetFileName(base, suffix)}`;
   const bases = segmentBases(disk, directory).slice(0, -1);
@@ -54,7 +54,7 @@ export function compact({ disk, directory, keeps, merged = 1 }: Compaction): voi
       disk.remove(pathOf(base, TIME_INDEX_SUFFIX));
       if (base !== first) disk.remove(pathOf(base, LOG_SUFFIX));
     }
-    replaceFileNow(disk, pathOf(first, LOG_SUFFIX), concatBytes(compacted(batches, keeps)));
+    replaceFileNow(disk, pathOf(first, LOG_SUFFIX), concatBytes(compactBatches(batches, keeps)));
   }
   // Delete the recovery files, because the positions in them no longer match the batches.
   for (const { name } of disk.list(directory)) {
@@ -67,7 +67,7 @@ export function compact({ disk, directory, keeps, merged = 1 }: Compaction): voi
  * Compacts the batches of a segment. Batches that become empty are dropped, except the last one of
  * each leader epoch.
  */
-export function compacted(
+export function compactBatches(
   batches: readonly Uint8Array[],
   keeps: (offset: number) => boolean,
 ): Uint8Array[] {

@@ -6,7 +6,11 @@ import type { Prng } from '../world/prng.ts';
 const SHARES = [0.1, 0.4, 1, 1];
 
 /** Begins a shortage of descriptors, and returns a function that ends it. A restart ends it too. */
-export function beginShortage(cluster: SimulatedCluster, id: number, prng: Prng): () => void {
+export function beginDescriptorShortage(
+  cluster: SimulatedCluster,
+  id: number,
+  prng: Prng,
+): () => void {
   const { disk } = cluster.process(id);
   const node = cluster.node(id);
   const share = prng.pick(SHARES);

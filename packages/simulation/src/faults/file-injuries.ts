@@ -8,7 +8,7 @@ import { SECTOR_BYTES } from '../world/disk-image.ts';
 import type { Prng } from '../world/prng.ts';
 import type { DiskFault, SimulatedDisk } from '../world/simulated-disk.ts';
 
-export type FileInjury =
+export type FileDamage =
   | 'bitFlip'
   | 'zeroedSector'
   | 'lostTail'
@@ -43,19 +43,19 @@ function filesOf(disk: SimulatedDisk, root: string): Found[] {
   });
 }
 
-export interface Injured {
+export interface DamagedFile {
   readonly path: string;
   readonly owner: FileOwner;
   readonly what: string;
 }
 
 /** Damages one file, durably. Returns undefined if there is none. */
-export function injureFile(
+export function damageFile(
   disk: SimulatedDisk,
   root: string,
-  injury: FileInjury,
+  injury: FileDamage,
   prng: Prng,
-): Injured | undefined {
+): DamagedFile | undefined {
   const all = filesOf(disk, root).filter(({ path }) => disk.contents(path).length > 0);
   const wanted = prng.pick(OWNERS);
   const owned = all.filter(({ owner }) => owner === wanted);
@@ -67,7 +67,7 @@ export function injureFile(
   return { path, owner, what: applyInjury(disk, path, injury, prng) };
 }
 
-function applyInjury(disk: SimulatedDisk, path: string, injury: FileInjury, prng: Prng): string {
+function applyInjury(disk: SimulatedDisk, path: string, injury: FileDamage, prng: Prng): string {
   const { length } = disk.contents(path);
   switch (injury) {
     case 'bitFlip': {
@@ -117,7 +117,7 @@ export function loseDirectory(disk: SimulatedDisk, root: string, prng: Prng): st
 }
 
 /** Picks a random fsync fault: the files that it hits, its error code, and how often it occurs. */
-export function drawSync(prng: Prng): Pick<DiskFault, 'path' | 'code' | 'times'> {
+export function drawFsyncFault(prng: Prng): Pick<DiskFault, 'path' | 'code' | 'times'> {
   const path = prng.pick([/-\d+\/\d+\.log$/, /-\d+\/\d+\.log$/, /\/journal\./, /\/quorum\//, /./]);
   return { path, code: prng.pick(['IO', 'IO', 'FULL']), times: prng.integer(1, 3) };
 }

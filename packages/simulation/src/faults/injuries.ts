@@ -1,11 +1,11 @@
 /** Damages a replica's synced files, as a failing disk or an operator's mistake would. */
-import { batchesIn, directoryOf, segmentBatches } from '../checkers/replica-checker.ts';
+import { batchesIn, replicaDirectoryOf, segmentBatches } from '../checkers/replica-checker.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import type { CheckedCluster } from '../cluster/checked-cluster.ts';
 import { hostOf } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 
-export type Injury =
+export type ReplicaDamage =
   /** Flips a CRC-protected bit in one of the last batches, which are those that log recovery reads. */
   | 'bitFlip'
   /** Overwrites the start of one batch with zeros: 512 bytes, or the whole batch if it is shorter. */
@@ -20,14 +20,14 @@ const LAST_BATCHES = 5;
 const SECTOR_BYTES = 512;
 
 /** Damages a replica of partition `name`, and describes the damage. Undefined if its files have no batches. */
-export function injure(
+export function damageReplica(
   replica: ReplicaOnDisk,
   name: string,
-  injury: Injury,
+  injury: ReplicaDamage,
   prng: Prng,
 ): string | undefined {
   const { disk, dataDir } = replica;
-  const directory = directoryOf(dataDir, name);
+  const directory = replicaDirectoryOf(dataDir, name);
   const batches = segmentBatches(disk, dataDir, name);
   const batch = batches.length === 0 ? undefined : prng.pick(batches.slice(-LAST_BATCHES));
   if (batch === undefined || disk.lookup(directory) === undefined) return undefined;
@@ -49,7 +49,7 @@ export function injure(
 }
 
 /** Flips one bit in any batch of a replica. `bytesOf`: the first and the last byte of the batch that may be hit. */
-export function flipInBatch(
+export function flipBitInBatch(
   cluster: CheckedCluster,
   id: number,
   name: string,
@@ -59,8 +59,8 @@ export function flipInBatch(
   const { disk, dataDir } = cluster.replica(id);
   const { position, bytes, file, baseOffset } = prng.pick(segmentBatches(disk, dataDir, name));
   const [at, bit] = [prng.integer(...bytesOf(bytes.length)), prng.integer(0, 7)];
-  cluster.damage.injure(id);
-  disk.flipBit(`${directoryOf(dataDir, name)}/${file}`, position + at, bit);
+  cluster.damage.markCorrupted(id);
+  disk.flipBit(`${replicaDirectoryOf(dataDir, name)}/${file}`, position + at, bit);
   cluster.world.note(
     'flip',
     hostOf(id),
@@ -69,8 +69,8 @@ export function flipInBatch(
 }
 
 /** Whether the replica's directory exists, and each of its segments consists of whole batches. */
-export function isIntact({ disk, dataDir }: ReplicaOnDisk, name: string): boolean {
-  const directory = directoryOf(dataDir, name);
+export function isReplicaIntact({ disk, dataDir }: ReplicaOnDisk, name: string): boolean {
+  const directory = replicaDirectoryOf(dataDir, name);
   if (disk.lookup(directory) === undefined) return false;
   return disk.list(directory).every(({ name: file }) => {
     if (!file.endsWith('.log')) return true;

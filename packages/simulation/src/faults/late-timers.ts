@@ -14,7 +14,7 @@ export function beginLateTimers(
   let isOver = false;
   const step = (): void => {
     if (isOver || owner === undefined) return;
-    world.scheduler.spend(owner, 1000 * stepMs);
+    world.scheduler.spendCpuTime(owner, 1000 * stepMs);
     timers.after(1, step);
   };
   timers.after(0, step);

@@ -1,5 +1,5 @@
 /** Faults that take one node away for a while, and destroy no durable data. */
-import { WITHIN_MS, hostOf } from '../cluster/simulated-cluster.ts';
+import { LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
 import type { SimulatedCluster } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 
@@ -44,9 +44,9 @@ export async function beginOutage(
     case 'isolate':
     case 'deaf':
     case 'mute':
-      return cluster.cut(id, { out: kind !== 'deaf', into: kind !== 'mute' }, outsiders);
+      return cluster.isolate(id, { out: kind !== 'deaf', into: kind !== 'mute' }, outsiders);
     case 'stop':
-      await cluster.world.within(`broker ${id} has stopped`, WITHIN_MS, cluster.stop(id));
+      await cluster.world.within(`broker ${id} has stopped`, LIVENESS_TIMEOUT_MS, cluster.stop(id));
       break;
     case 'kill':
     case 'powerCut':
@@ -61,7 +61,7 @@ export async function beginOutage(
 }
 
 /** Takes a node out for `forMs`, and waits until all nodes are ready. Network cuts do not affect clients. */
-export async function outage(
+export async function runOutage(
   cluster: SimulatedCluster,
   id: number,
   kind: Outage,
@@ -75,8 +75,12 @@ export async function outage(
 }
 
 /** Crashes, pauses or stops a random node for up to `forMsMax`. */
-export const anyOutage = (cluster: SimulatedCluster, prng: Prng, forMsMax: number): Promise<void> =>
-  outage(cluster, prng.pick(cluster.ids), prng.pick(PROCESS_OUTAGES), prng.integer(0, forMsMax));
+export const runRandomOutage = (
+  cluster: SimulatedCluster,
+  prng: Prng,
+  forMsMax: number,
+): Promise<void> =>
+  runOutage(cluster, prng.pick(cluster.ids), prng.pick(PROCESS_OUTAGES), prng.integer(0, forMsMax));
 
 /** Kills these nodes in the same moment. */
 export async function killAll(

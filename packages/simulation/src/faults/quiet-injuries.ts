@@ -1,13 +1,13 @@
 /** Damages the files that an idle replica has closed, while its broker runs. */
 import { defined } from '@relevo/base/assert';
 import type { Partition } from '@relevo/replicas/partition';
-import { expectNotice } from '../checkers/quiet-checker.ts';
-import { directoryOf, segmentBatches } from '../checkers/replica-checker.ts';
+import { expectDamageDetected } from '../checkers/quiet-checker.ts';
+import { replicaDirectoryOf, segmentBatches } from '../checkers/replica-checker.ts';
 import type { CheckedCluster } from '../cluster/checked-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 import { CRC_COVERS_FROM } from './injuries.ts';
 
-export const QUIET_INJURIES = [
+export const IDLE_REPLICA_DAMAGE = [
   'lost directory',
   'lost segment',
   'cut segment',
@@ -16,16 +16,16 @@ export const QUIET_INJURIES = [
 ] as const;
 
 /** Damages an idle replica's files. Returns false if they have no records to damage. */
-export function injureQuiet(
+export function damageIdleReplica(
   cluster: CheckedCluster,
   id: number,
   replica: Partition,
-  injury: (typeof QUIET_INJURIES)[number],
+  injury: (typeof IDLE_REPLICA_DAMAGE)[number],
   prng: Prng,
 ): boolean {
   const { disk, dataDir } = cluster.replica(id);
   const { name, log } = replica;
-  const directory = directoryOf(dataDir, name);
+  const directory = replicaDirectoryOf(dataDir, name);
   if (disk.lookup(directory) === undefined) return false;
   const batches = segmentBatches(disk, dataDir, name).filter(
     ({ baseOffset }) => baseOffset >= log.localLogStartOffset,
@@ -35,7 +35,7 @@ export function injureQuiet(
   const path = `${directory}/${batch.file}`;
   const within = prng.integer(CRC_COVERS_FROM, batch.bytes.length - 1);
   let isFoundAtWaking = true;
-  cluster.damage.injure(id);
+  cluster.damage.markCorrupted(id);
   if (injury === 'lost directory') disk.port().removeTree(directory);
   else if (injury === 'lost segment') disk.port().remove(path);
   else if (injury === 'cut segment') disk.shorten(path, batch.position + prng.pick([0, within]));
@@ -46,6 +46,6 @@ export function injureQuiet(
   }
   cluster.world.note('injury', cluster.hostOf(id), `${injury}: ${name}@${batch.baseOffset}`);
   cluster.world.count(`quiet: ${injury}`);
-  if (isFoundAtWaking) void expectNotice(cluster, id, replica);
+  if (isFoundAtWaking) void expectDamageDetected(cluster, id, replica);
   return true;
 }

@@ -4,7 +4,7 @@ import { SECTOR_BYTES } from '../world/disk-image.ts';
 import type { Prng } from '../world/prng.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
 
-export type Injury =
+export type VoterDamage =
   | 'zeroed'
   | 'truncated'
   | 'emptied'
@@ -18,18 +18,18 @@ export type Injury =
   /** The quorum's directory and the file `quorum-voter` are both older copies. Only other voters can detect that. */
   | 'olderVoter';
 
-const INJURIES: readonly Exclude<Injury, 'olderVoter'>[] = [
+const INJURIES: readonly Exclude<VoterDamage, 'olderVoter'>[] = [
   ...(['zeroed', 'zeroed', 'truncated', 'truncated', 'emptied', 'removed'] as const),
   ...(['flipped', 'directory', 'wiped', 'older', 'olderQuorum'] as const),
 ];
 
 /** Damages the quorum's files on disk, durably. The seed decides how and where. */
-export function damageDisk(
+export function damageVoterDisk(
   disk: SimulatedDisk,
   root: string,
   older: DirectoryNode,
   prng: Prng,
-): Injury {
+): VoterDamage {
   const injury = prng.pick(INJURIES);
   const quorum = `${root}/quorum`;
   switch (injury) {

@@ -32,7 +32,7 @@ export class WallClocks {
   }
 
   /** Lets true time pass in which nothing runs, as when all machines sleep. Monotonic clocks do not count it. */
-  pass(ms: number): void {
+  skipTime(ms: number): void {
     this.#world.note('fault', 'scenario', `${ms} ms pass`);
     this.#passedMs += ms;
     for (const host of this.#errorsMs.keys()) this.#world.process(host).clock.wallOffsetMs += ms;

@@ -11,13 +11,13 @@ import {
   ControllerAdminService,
   namedTopicCreation,
 } from '@relevo/rpc/gen/cluster/controller-admin';
-import { Register } from '../checkers/register.ts';
-import { check } from '../cluster/run.ts';
+import { RegisterModel } from '../checkers/register.ts';
+import { assertInRun } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
-import { outage } from '../faults/outages.ts';
+import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
+import { runOutage } from '../faults/outages.ts';
 import type { Outage } from '../faults/outages.ts';
-import { keepAsking, repeat, scripted } from '../workloads/rig.ts';
+import { callAtRandomIntervals, repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
 
 /** The deadline of one attempt to create a topic. It is short, so that a hung attempt is soon retried. */
 const WRITE = { deadlineMs: 40 };
@@ -25,22 +25,22 @@ const WRITE = { deadlineMs: 40 };
 const ASK = { deadlineMs: 20_000 };
 const FAULTS: readonly Outage[] = ['isolate', 'isolate', 'deaf', 'mute', 'pause'];
 
-export const controllerAnswersRun: Scenario = scripted(
+export const controllerAnswersRun: Scenario = scriptedScenario(
   'controller-answers',
   async ({ world, prng, start }) => {
     const { cluster } = await start();
     const { transport } = await world.boot('asker');
     const channels = cluster.addresses.map((address) => transport.dial(address));
-    const topics: { readonly name: string; readonly exists: Register<boolean> }[] = [];
-    const topicCount = new Register(0);
+    const topics: { readonly name: string; readonly exists: RegisterModel<boolean> }[] = [];
+    const topicCount = new RegisterModel(0);
     /** The broker that has a fault now, or -1. No topics are created through it. */
     let victim = -1;
 
     // Keep creating topics. Delete none, because a delayed create request could bring the topic
     // back.
-    const stopWriting = repeat(async () => {
+    const stopWriting = repeatUntilStopped(async () => {
       const name = `topic-${topics.length}`;
-      const exists = new Register(false);
+      const exists = new RegisterModel(false);
       const done = [
         exists.write(true, world.nowMs),
         topicCount.write(topics.length + 1, world.nowMs),
@@ -63,15 +63,15 @@ export const controllerAnswersRun: Scenario = scripted(
 
     async function judge<Value>(
       what: string,
-      register: Register<Value>,
+      register: RegisterModel<Value>,
       asked: Promise<Value | undefined>,
     ): Promise<void> {
       const askedMs = world.nowMs;
       const answer = await asked;
       if (answer === undefined) return;
       world.count('checked: answers');
-      const possible = register.possible(askedMs, world.nowMs);
-      check(
+      const possible = register.possibleValues(askedMs, world.nowMs);
+      assertInRun(
         possible.includes(answer),
         `K3: ${what} was ${possible.join(' or ')} since ${askedMs.toFixed(1)} ms, but the answer is ${String(answer)}`,
       );
@@ -102,14 +102,16 @@ export const controllerAnswersRun: Scenario = scripted(
       );
     }
 
-    const askers = channels.map((channel, id) => keepAsking(world, prng, () => ask(channel, id)));
+    const askers = channels.map((channel, id) =>
+      callAtRandomIntervals(world, prng, () => ask(channel, id)),
+    );
     for (let round = prng.integer(1, 3); round > 0; round--) {
       await world.sleep(prng.between(100, 800));
       victim = cluster.controller;
-      await outage(cluster, victim, prng.pick(FAULTS), prng.between(500, 3_000));
+      await runOutage(cluster, victim, prng.pick(FAULTS), prng.between(500, 3_000));
       victim = -1;
     }
-    await world.within('the writer is done', WITHIN_MS, stopWriting());
+    await world.within('the writer is done', LIVENESS_TIMEOUT_MS, stopWriting());
     await Promise.all(askers.map((stop) => stop()));
   },
 );

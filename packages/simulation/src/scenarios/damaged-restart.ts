@@ -5,7 +5,7 @@
  */
 import type { Scenario } from '../cluster/run.ts';
 import { Prng } from '../world/prng.ts';
-import { drawPlan } from './failover-plan.ts';
+import { drawFailoverPlan } from './failover-plan.ts';
 import type { FaultPlan } from './failover-plan.ts';
 import { failoverRun } from './failover.ts';
 
@@ -20,5 +20,5 @@ export const damagedRestartRun: Scenario = (seed, options) => {
     },
   ];
   const rounds = Array.from({ length: prng.integer(1, 2) }, round);
-  return failoverRun(seed, { ...options, plan: { ...drawPlan(prng), rounds } });
+  return failoverRun(seed, { ...options, plan: { ...drawFailoverPlan(prng), rounds } });
 };

@@ -13,8 +13,8 @@ import type { AppliedEntry, QuorumLeadership } from '@relevo/quorum/quorum-types
 import { RaftDriver } from '@relevo/quorum/raft-driver';
 import { simulate } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { damageDisk } from '../faults/voter-injuries.ts';
-import type { Injury } from '../faults/voter-injuries.ts';
+import { damageVoterDisk } from '../faults/voter-injuries.ts';
+import type { VoterDamage } from '../faults/voter-injuries.ts';
 import type { Prng } from '../world/prng.ts';
 import type { SimulatedProcess } from '../world/simulated-process.ts';
 import type { World } from '../world/world.ts';
@@ -52,7 +52,7 @@ class Voter {
   applied: string[] = [];
   appliedIndex = 0;
   failure: unknown;
-  injury: Injury | undefined;
+  injury: VoterDamage | undefined;
 
   constructor(id: number, process: SimulatedProcess) {
     this.id = id;
@@ -84,19 +84,19 @@ class DamagedVotersRun {
 
   async run(): Promise<void> {
     await Promise.all(this.#voters.map((voter) => this.#boot(voter)));
-    await this.#untilWhole('the cluster has formed', START_WITHIN_MS);
+    await this.#untilFullyHealthy('the cluster has formed', START_WITHIN_MS);
     const producing = this.#produce();
     const rounds = this.#prng.integer(2, 3);
     for (let round = 0; round < rounds; round++) {
       await this.#world.sleep(this.#prng.between(50, 400));
       await this.#injectFaults(this.#prng.pick<Round>(ROUNDS));
       const sinceMs = this.#world.nowMs;
-      await this.#untilWhole('all are voters and have applied everything', WHOLE_WITHIN_MS);
+      await this.#untilFullyHealthy('all are voters and have applied everything', WHOLE_WITHIN_MS);
       this.#world.tally.wholeMs.push(this.#world.nowMs - sinceMs);
     }
     this.#producing = false;
     await producing;
-    await this.#untilWhole('all have applied everything', WHOLE_WITHIN_MS);
+    await this.#untilFullyHealthy('all have applied everything', WHOLE_WITHIN_MS);
     for (const { quorum } of this.#voters) await quorum?.stop();
     this.#world.tally.acknowledged = this.#acknowledged.size;
     this.#world.tally.elections = this.#leaders.size;
@@ -254,7 +254,7 @@ class DamagedVotersRun {
   async #twoWiped(first: Voter, second: Voter, has: Voter): Promise<void> {
     // Two disks are about to be wiped, so first let the third voter (`has`) get all acknowledged
     // entries.
-    if (this.#leader() !== has) await this.#untilAllIsOn(has);
+    if (this.#leader() !== has) await this.#untilCaughtUp(has);
     await this.#cut(has);
     for (const voter of [first, second]) {
       await this.#cut(voter);
@@ -269,7 +269,7 @@ class DamagedVotersRun {
   }
 
   /** Waits until the voter has everything that is acknowledged. */
-  async #untilAllIsOn(voter: Voter): Promise<void> {
+  async #untilCaughtUp(voter: Voter): Promise<void> {
     const { quorum } = this.#leader() ?? voter;
     if (quorum === undefined || quorum === voter.quorum) return;
     await quorum.transferLeadership(brokerId(voter.id)).catch(() => undefined);
@@ -280,15 +280,15 @@ class DamagedVotersRun {
     );
   }
 
-  #damage(voter: Voter, older: ReturnType<SimulatedProcess['disk']['snapshot']>): Injury {
-    const injury = damageDisk(voter.process.disk, DATA, older, this.#prng);
+  #damage(voter: Voter, older: ReturnType<SimulatedProcess['disk']['snapshot']>): VoterDamage {
+    const injury = damageVoterDisk(voter.process.disk, DATA, older, this.#prng);
     voter.injury = injury;
     this.#world.note('injury', 'scenario', `${injury} at ${voter.id}`);
     return injury;
   }
 
   /** Starts a damaged voter. If its disk is an older copy, gives it a second to report that. */
-  async #restartDamaged(voter: Voter, injury: Injury): Promise<void> {
+  async #restartDamaged(voter: Voter, injury: VoterDamage): Promise<void> {
     await this.#boot(voter);
     if (injury !== 'older' && injury !== 'olderVoter') return;
     const isReported = (): boolean => voter.failure !== undefined;
@@ -319,7 +319,7 @@ class DamagedVotersRun {
     return [...this.#acknowledged].every((text) => has.has(text));
   }
 
-  async #untilWhole(what: string, withinMs: number): Promise<void> {
+  async #untilFullyHealthy(what: string, withinMs: number): Promise<void> {
     const whole = (): boolean => {
       const leader = this.#leader();
       const voters = leader?.quorum?.status().configuration.voters ?? [];
@@ -330,13 +330,14 @@ class DamagedVotersRun {
       if (this.#world.nowMs > deadlineMs) {
         throw new Error(`after ${withinMs} ms still not true: ${what}. ${this.#why()}`);
       }
-      for (const voter of this.#voters) if (voter.failure !== undefined) await this.#rescue(voter);
+      for (const voter of this.#voters)
+        if (voter.failure !== undefined) await this.#recoverAsOperator(voter);
       await this.#world.sleep(20);
     }
   }
 
   /** Does what an operator would after reading why the broker stopped. */
-  async #rescue(voter: Voter): Promise<void> {
+  async #recoverAsOperator(voter: Voter): Promise<void> {
     const text = String(voter.failure);
     const isExpected = voter.injury === 'older' || voter.injury === 'olderVoter';
     if (!isExpected || !text.includes('older copy')) {

@@ -7,11 +7,11 @@ import { defined } from '@relevo/base/assert';
 import { brokerId } from '@relevo/base/ids';
 import { degradedBrokers } from '@relevo/controller/brokers/degradation';
 import type { Degradation } from '@relevo/controller/parts/brokers';
-import { check } from '../cluster/run.ts';
+import { assertInRun } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { WITHIN_MS, hostOf } from '../cluster/simulated-cluster.ts';
-import { repeat, scripted } from '../workloads/rig.ts';
-import type { Rig } from '../workloads/rig.ts';
+import { LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
+import { repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
+import type { ClusterFixture } from '../workloads/rig.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import { WrittenTopic } from '../workloads/written-topic.ts';
 import type { Prng } from '../world/prng.ts';
@@ -24,7 +24,7 @@ const WINDOW_MS = 5_000;
 /** Topics that need the degraded broker in their in-sync sets, each for a different reason. */
 const NEEDY = ['pair', 'strict', 'racks'];
 
-interface Stage extends Rig {
+interface Stage extends ClusterFixture {
   readonly prng: Prng;
   readonly topic: WrittenTopic;
   readonly victim: number;
@@ -42,7 +42,7 @@ export const degradedBrokersRun: Scenario<{ readonly profile?: string | undefine
   seed,
   options,
 ) =>
-  scripted('degraded', async ({ world, prng, start }) => {
+  scriptedScenario('degraded', async ({ world, prng, start }) => {
     const script = defined(DEGRADATIONS[options?.profile ?? 'second-loss'], 'the profile');
     const [victim = 0, second = 0, third = 0] = prng.shuffled([0, 1, 2]);
     if (script === falseAlarms)
@@ -71,13 +71,13 @@ export const degradedBrokersRun: Scenario<{ readonly profile?: string | undefine
       config: { 'min.insync.racks': 2 },
     });
     const untilRead = topic.follow();
-    const stop = repeat(async () => {
+    const stop = repeatUntilStopped(async () => {
       await topic.writeSome(prng, 1);
       await world.sleep(prng.between(20, 400));
     });
     await world.sleep(WINDOW_MS);
     await script({ ...rig, prng, topic, victim, second });
-    await rig.cluster.untilWhole();
+    await rig.cluster.untilFullyHealthy();
     await stop();
     await untilRead();
     await topic.untilCopied();
@@ -99,7 +99,10 @@ async function secondLoss(stage: Stage): Promise<void> {
     await topic.write(partition);
     tookMs.push(Math.round(world.nowMs - sinceMs));
   }
-  check(tookMs.filter((ms) => ms > FAST_WRITE_MS).length <= 3, `slow-write: ${tookMs.join()} ms`);
+  assertInRun(
+    tookMs.filter((ms) => ms > FAST_WRITE_MS).length <= 3,
+    `slow-write: ${tookMs.join()} ms`,
+  );
 
   // Kill a second broker during a burst of writes, which the slow broker has not copied yet.
   const burst = topic.writeSome(prng, 8);
@@ -109,7 +112,7 @@ async function secondLoss(stage: Stage): Promise<void> {
   await burst;
   const hasRejoined = (): boolean =>
     cluster.partitions(TOPIC).every(({ isr }) => isr.includes(brokerId(victim)));
-  await world.until('the degraded broker has rejoined', hasRejoined, WITHIN_MS);
+  await world.until('the degraded broker has rejoined', hasRejoined, LIVENESS_TIMEOUT_MS);
   slowDisk(stage, victim, 0);
   slowLink(stage, victim, 0);
   await cluster.start([second]);
@@ -121,7 +124,7 @@ async function falseAlarms(stage: Stage): Promise<void> {
   const { world, cluster, client, second } = stage;
   const staysCalm = async (what: string): Promise<void> => {
     await world.sleep(WINDOW_MS);
-    check(degradedBrokers(cluster.image).length === 0, `false-alarm: ${what}`);
+    assertInRun(degradedBrokers(cluster.image).length === 0, `false-alarm: ${what}`);
   };
   await staysCalm('a distant zone');
   for (const id of cluster.ids) slowDisk(stage, id, 100);
@@ -130,7 +133,7 @@ async function falseAlarms(stage: Stage): Promise<void> {
   await client.admin.brokers.degrade(second);
   slowDisk(stage, stage.victim, 200);
   await world.sleep(2 * WINDOW_MS);
-  check(degradedBrokers(cluster.image).length === 1, 'false-alarm: two brokers are degraded');
+  assertInRun(degradedBrokers(cluster.image).length === 1, 'false-alarm: two brokers are degraded');
   slowDisk(stage, stage.victim, 0);
   await world.sleep(WINDOW_MS);
   await client.admin.brokers.endDegradation(second);
@@ -149,19 +152,25 @@ async function probation(stage: Stage): Promise<void> {
   for (let left = 3; left > 0; left--) {
     await untilSpared(stage);
     await pause(stage);
-    check(degradationOf(stage)?.probationMs === firstMs, 'probation: it ended amid the pauses');
+    assertInRun(
+      degradationOf(stage)?.probationMs === firstMs,
+      'probation: it ended amid the pauses',
+    );
   }
-  await cluster.untilWhole();
+  await cluster.untilFullyHealthy();
   slowDisk(stage, victim, 100);
   await untilSpared(stage);
-  check(
+  assertInRun(
     degradationOf(stage)?.probationMs === 2 * firstMs,
     'probation: a relapse did not double it',
   );
   await world.sleep(3 * firstMs);
-  check(degradationOf(stage)?.probationMs === 2 * firstMs, 'probation: it ended with a slow disk');
+  assertInRun(
+    degradationOf(stage)?.probationMs === 2 * firstMs,
+    'probation: it ended with a slow disk',
+  );
   await stage.client.admin.alterBrokerSettings({ set: { 'broker.auto.degrade.enable': 'false' } });
-  await cluster.untilWhole();
+  await cluster.untilFullyHealthy();
   slowDisk(stage, victim, 0);
 }
 
@@ -179,7 +188,7 @@ async function unawareLeader({ world, cluster, client }: Stage): Promise<void> {
   const degraded = client.admin.brokers.degrade(id);
   while (cluster.image.brokers.get(id)?.fenced === false) {
     const isInSync = cluster.partitions(TOPIC)[led]?.isr.includes(id) === true;
-    check(isInSync, `P7: broker ${id} has left the in-sync set, and believes that it leads`);
+    assertInRun(isInSync, `P7: broker ${id} has left the in-sync set, and believes that it leads`);
     await world.sleep(20);
   }
   heal();
@@ -208,7 +217,7 @@ const degradationOf = ({ cluster, victim }: Stage): Degradation | undefined =>
 
 async function pauseUntilDegraded(stage: Stage): Promise<void> {
   for (let pauses = 0; degradationOf(stage) === undefined; pauses++) {
-    check(pauses < 3, 'probation: three pauses have not degraded the broker');
+    assertInRun(pauses < 3, 'probation: three pauses have not degraded the broker');
     await pause(stage);
   }
 }

@@ -41,7 +41,7 @@ export interface FaultPlan {
   readonly lastsMs: number;
 }
 
-export interface Plan extends Omit<LoadPlan, 'oldestMs' | 'follows'> {
+export interface FailoverPlan extends Omit<LoadPlan, 'oldestMs' | 'follows'> {
   readonly profile: LinkProfile;
   readonly lanes: number;
   readonly windowBytes: number;
@@ -57,7 +57,7 @@ const FAULT_KINDS: readonly FaultKind[] = [
   ...(['pause', 'isolate', 'oneWay', 'powerCutAll'] as const),
 ];
 
-export function drawPlan(prng: Prng): Plan {
+export function drawFailoverPlan(prng: Prng): FailoverPlan {
   const wild = prng.chance(0.5);
   const rounds = Array.from({ length: prng.integer(1, 3) }, (_, round) =>
     Array.from({ length: prng.pick([1, 1, 2, 3]) }, (_, index) => drawFault(prng, round, index)),

@@ -4,23 +4,23 @@
  * exactly once, and the replicas must be equal.
  */
 import { partitionName } from '@relevo/base/ids';
-import type { Sent } from '../checkers/history.ts';
-import { durableEnd } from '../checkers/durable.ts';
+import type { SentRecord } from '../checkers/history.ts';
+import { durableEndOffset } from '../checkers/durable.ts';
 import { CheckedCluster } from '../cluster/checked-cluster.ts';
-import { check, report, simulate } from '../cluster/run.ts';
+import { assertInRun, failOnAnomalies, simulate } from '../cluster/run.ts';
 import type { RunOptions, Scenario } from '../cluster/run.ts';
-import { CLUSTER_SECRET, WITHIN_MS, hostOf } from '../cluster/simulated-cluster.ts';
-import { injure } from '../faults/injuries.ts';
-import type { Injury } from '../faults/injuries.ts';
+import { CLUSTER_SECRET, LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
+import { damageReplica } from '../faults/injuries.ts';
+import type { ReplicaDamage } from '../faults/injuries.ts';
 import { beginOutage } from '../faults/outages.ts';
 import { KAFKA_SETTINGS, proxySettings } from '../workloads/kafka/kafka-clients.ts';
-import type { Rig } from '../workloads/rig.ts';
-import { Topics } from '../workloads/topics.ts';
+import type { ClusterFixture } from '../workloads/rig.ts';
+import { TopicsWorkload } from '../workloads/topics.ts';
 import { TOPIC, connectClient } from '../workloads/workload.ts';
 import { Prng } from '../world/prng.ts';
 import type { LogLine, World } from '../world/world.ts';
-import { describeFault, drawPlan } from './failover-plan.ts';
-import type { FaultKind, FaultPlan, FaultTrigger, Plan } from './failover-plan.ts';
+import { describeFault, drawFailoverPlan } from './failover-plan.ts';
+import type { FaultKind, FaultPlan, FaultTrigger, FailoverPlan } from './failover-plan.ts';
 
 /** How long a fault waits for its trigger. */
 const TRIGGER_MS = 12_000;
@@ -45,7 +45,7 @@ const MIN_IN_SYNC = 2;
 
 export interface FailoverOptions extends RunOptions {
   /** Replaces the plan drawn from the seed. */
-  readonly plan?: Plan;
+  readonly plan?: FailoverPlan;
   /** Clients of the Kafka protocol write and read beside those of the SDK. Default: false. */
   readonly speaksKafka?: boolean;
   /** Whether the Kafka clients see one broker instead of all (`kafka.proxy`). Default: false. */
@@ -53,11 +53,11 @@ export interface FailoverOptions extends RunOptions {
   /** The cluster's secrets. Default: one that all brokers have. */
   readonly secrets?: readonly string[];
   /** Starts an extra workload once the topic exists. The function that it returns is called after the faults. */
-  readonly companion?: (rig: Rig) => Promise<(() => Promise<void>) | void>;
+  readonly companion?: (rig: ClusterFixture) => Promise<(() => Promise<void>) | void>;
 }
 
 export const failoverRun: Scenario<FailoverOptions> = (seed, options = {}) => {
-  const plan = options.plan ?? drawPlan(new Prng(seed).split('plan'));
+  const plan = options.plan ?? drawFailoverPlan(new Prng(seed).split('plan'));
   const { profile, lanes, windowBytes, diskLatency, clockDrift } = plan;
   const network = { profile, lanes, windowBytes };
   return simulate(
@@ -68,14 +68,14 @@ export const failoverRun: Scenario<FailoverOptions> = (seed, options = {}) => {
 
 class FailoverRun {
   readonly #world: World;
-  readonly #plan: Plan;
+  readonly #plan: FailoverPlan;
   readonly #options: FailoverOptions;
   readonly #cluster: CheckedCluster;
   #acks = 0;
   /** The failover in progress for each partition. The first acknowledgement in a later epoch ends it. */
   readonly #awaited: Map<number, { sinceMs: number; epoch: number }> = new Map();
 
-  constructor(world: World, plan: Plan, options: FailoverOptions) {
+  constructor(world: World, plan: FailoverPlan, options: FailoverOptions) {
     this.#world = world;
     this.#plan = plan;
     this.#options = options;
@@ -100,7 +100,7 @@ class FailoverRun {
     cluster.bootAll();
     const client = await connectClient(world, 'client', cluster.addresses);
     const { speaksKafka = false, hasProxies = false } = this.#options;
-    const topics = new Topics({
+    const topics = new TopicsWorkload({
       world,
       client,
       prng: world.prng.split('workload'),
@@ -111,20 +111,26 @@ class FailoverRun {
     });
     // Some brokers may not have registered yet. Creating the topic waits until they have.
     await topics.create({ name: TOPIC, partitions, config: {} });
-    check(topics.live.length === 1, 'the topic was refused');
+    assertInRun(topics.live.length === 1, 'the topic was refused');
     await topics.start();
     const stopCompanion = await this.#options.companion?.({ world, cluster, client });
     for (const round of rounds) {
       await Promise.all(round.map((fault, index) => this.#inject(fault, index)));
-      await cluster.untilWhole();
+      await cluster.untilFullyHealthy();
       this.#awaited.clear();
     }
     world.note('phase', 'scenario', 'stopping the producers');
-    await world.within('every send has an outcome', deliveryTimeoutMs + WITHIN_MS, topics.stop());
+    await world.within(
+      'every send has an outcome',
+      deliveryTimeoutMs + LIVENESS_TIMEOUT_MS,
+      topics.stop(),
+    );
     await stopCompanion?.();
-    await cluster.untilWhole();
+    await cluster.untilFullyHealthy();
     const extents = [...(await topics.check()).values()].flat();
-    report(extents.flatMap(({ partition, end }) => cluster.differences(TOPIC, partition, end)));
+    failOnAnomalies(
+      extents.flatMap(({ partition, end }) => cluster.replicaDifferences(TOPIC, partition, end)),
+    );
     await world.within('the client is closed', 10_000, client.close());
     await cluster.stopAll();
   }
@@ -202,10 +208,10 @@ class FailoverRun {
       const damaged = prng.chance(0.8) ? (isAtOnce ? others : one) : [];
       for (const id of damaged) {
         // Flip no bits after a clean stop: the restart skips log recovery, and would not notice.
-        const injury: Injury =
+        const injury: ReplicaDamage =
           kind === 'stoppedRestart' ? 'lostDirectory' : prng.pick(['bitFlip', 'lostDirectory']);
-        this.#cluster.damage.injure(id);
-        const done = injure(
+        this.#cluster.damage.markCorrupted(id);
+        const done = damageReplica(
           this.#cluster.replica(id),
           partitionName(TOPIC, partition),
           injury,
@@ -216,7 +222,7 @@ class FailoverRun {
     }
   }
 
-  #onAck({ partition, leaderEpoch, offset }: Sent): void {
+  #onAck({ partition, leaderEpoch, offset }: SentRecord): void {
     if (this.#acks++ % DURABILITY_CHECK_EVERY === 0) this.#checkDurable(partition, offset);
     const awaited = this.#awaited.get(partition);
     if (awaited === undefined || leaderEpoch <= awaited.epoch) return;
@@ -229,7 +235,7 @@ class FailoverRun {
     const name = partitionName(TOPIC, partition);
     const ends = this.#cluster
       .replicas()
-      .map(({ disk, dataDir }) => durableEnd(disk, dataDir, name));
+      .map(({ disk, dataDir }) => durableEndOffset(disk, dataDir, name));
     if (ends.filter((end) => end > offset).length >= MIN_IN_SYNC) return;
     this.#world.fail(
       new Error(

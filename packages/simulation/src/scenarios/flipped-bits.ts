@@ -8,13 +8,13 @@ import { Buffer } from 'node:buffer';
 import { defined } from '@relevo/base/assert';
 import { partitionName } from '@relevo/base/ids';
 import type { PartitionImage } from '@relevo/controller/parts/partitions';
-import { check, report } from '../cluster/run.ts';
+import { assertInRun, failOnAnomalies } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { WITHIN_MS, hostOf } from '../cluster/simulated-cluster.ts';
-import { flipInBatch } from '../faults/injuries.ts';
-import { scripted } from '../workloads/rig.ts';
+import { LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
+import { flipBitInBatch } from '../faults/injuries.ts';
+import { scriptedScenario } from '../workloads/rig.ts';
 import { TOPIC } from '../workloads/workload.ts';
-import { MARK, WrittenTopic } from '../workloads/written-topic.ts';
+import { RECORD_MARKER, WrittenTopic } from '../workloads/written-topic.ts';
 import type { LogLine } from '../world/world.ts';
 
 /** A replica that is damaged repeatedly is copied again after delays that double, starting at 10 s. */
@@ -36,93 +36,103 @@ const HEADER_PARTS = [
 ] as const;
 const FAULTS = ['preferred', 'preferred', 'next', 'onTheWay', 'onTheWay'] as const;
 
-export const flippedBitsRun: Scenario = scripted('flipped-bits', async ({ world, prng, start }) => {
-  const lines = world.recordLines();
-  // Give each log its own files from the start, because bits are not flipped in the shared journal.
-  const rig = await start({ settings: () => ({ 'log.young.bytes.max': '0' }) });
-  const { cluster } = rig;
-  const topic = await WrittenTopic.create(rig, {
-    topic: TOPIC,
-    assignment: REPLICAS.slice(0, prng.integer(1, REPLICAS.length)),
-    config: { 'segment.bytes': prng.pick([65_536, 2 ** 20]), 'index.interval.bytes': 256 },
-  });
-  const stateOf = (partition: number): PartitionImage =>
-    defined(cluster.partitions(TOPIC)[partition], 'a partition');
-  const untilLogged = (what: string, id: number, event: string, sinceMs: number): Promise<void> => {
-    const matches = (line: LogLine): boolean =>
-      line.timeMs >= sinceMs && line.process === hostOf(id) && line.event.startsWith(event);
-    return world.until(what, () => lines.some(matches), WITHIN_MS);
-  };
+export const flippedBitsRun: Scenario = scriptedScenario(
+  'flipped-bits',
+  async ({ world, prng, start }) => {
+    const lines = world.recordLines();
+    // Give each log its own files from the start, because bits are not flipped in the shared journal.
+    const rig = await start({ settings: () => ({ 'log.young.bytes.max': '0' }) });
+    const { cluster } = rig;
+    const topic = await WrittenTopic.create(rig, {
+      topic: TOPIC,
+      assignment: REPLICAS.slice(0, prng.integer(1, REPLICAS.length)),
+      config: { 'segment.bytes': prng.pick([65_536, 2 ** 20]), 'index.interval.bytes': 256 },
+    });
+    const stateOf = (partition: number): PartitionImage =>
+      defined(cluster.partitions(TOPIC)[partition], 'a partition');
+    const untilLogged = (
+      what: string,
+      id: number,
+      event: string,
+      sinceMs: number,
+    ): Promise<void> => {
+      const matches = (line: LogLine): boolean =>
+        line.timeMs >= sinceMs && line.process === hostOf(id) && line.event.startsWith(event);
+      return world.until(what, () => lines.some(matches), LIVENESS_TIMEOUT_MS);
+    };
 
-  async function write(batches: number): Promise<void> {
-    const one = (): Promise<void> => topic.writeSome(prng, 1, prng.integer(0, 800));
-    for (let left = batches; left > 0; left--)
-      await Promise.all(Array.from({ length: prng.pick([1, 1, 3]) }, one));
-  }
+    async function write(batches: number): Promise<void> {
+      const one = (): Promise<void> => topic.writeSome(prng, 1, prng.integer(0, 800));
+      for (let left = batches; left > 0; left--)
+        await Promise.all(Array.from({ length: prng.pick([1, 1, 3]) }, one));
+    }
 
-  /** Flips a bit in the log of the preferred leader or, with `failsOver`, in that of its successor. */
-  async function flipOnDisk(partition: number, failsOver: boolean): Promise<void> {
-    const preferred = stateOf(partition).leader;
-    if (failsOver) {
-      await cluster.process(preferred).kill({ unsynced: 'keep' });
-      await world.until(
-        'another broker leads',
-        () => ![-1, preferred].includes(stateOf(partition).leader),
-        WITHIN_MS,
+    /** Flips a bit in the log of the preferred leader or, with `failsOver`, in that of its successor. */
+    async function flipOnDisk(partition: number, failsOver: boolean): Promise<void> {
+      const preferred = stateOf(partition).leader;
+      if (failsOver) {
+        await cluster.process(preferred).kill({ unsynced: 'keep' });
+        await world.until(
+          'another broker leads',
+          () => ![-1, preferred].includes(stateOf(partition).leader),
+          LIVENESS_TIMEOUT_MS,
+        );
+      }
+      const [victim, sinceMs] = [stateOf(partition).leader, world.nowMs];
+      flipBitInBatch(cluster, victim, partitionName(TOPIC, partition), prng, (length) => {
+        const records = [61, length - 1] as const;
+        return prng.pick([...HEADER_PARTS, records, records]);
+      });
+      const writing = write(prng.integer(0, 10));
+      await topic.read(partition);
+      if (failsOver) cluster.boot(preferred);
+      await writing;
+      await cluster.untilFullyHealthy(WHOLE_WITHIN_MS);
+      await untilLogged('the repair is logged', victim, 'repaired a damaged segment', sinceMs);
+      await topic.untilCopied();
+    }
+
+    /** Damages the next message with records from the leader to another broker or to the client. */
+    async function flipOnTheWay(partition: number): Promise<void> {
+      const { leader, leaderEpoch } = stateOf(partition);
+      const followers = cluster.ids.filter((id) => id !== leader).map(hostOf);
+      const target = prng.pick([...followers, ...followers, 'client']);
+      const { network } = world;
+      network.overhear = (from, to, packet) => {
+        if (from !== hostOf(leader) || to !== target || packet.kind !== 'message') return;
+        const at = Buffer.from(packet.body).indexOf(RECORD_MARKER);
+        if (at < 0) return;
+        packet.body[at] = (packet.body[at] ?? 0) ^ (1 << prng.integer(0, 7));
+        network.overhear = undefined;
+        world.note('flip', target, `a message from ${from}`);
+      };
+      while (network.overhear !== undefined) await topic.write(partition);
+      const what = `${hostOf(leader)} learns that its records arrived damaged at ${target}`;
+      await untilLogged(what, leader, 'records arrived damaged', world.nowMs - QUIET_MS);
+      await cluster.untilFullyHealthy(WHOLE_WITHIN_MS);
+      assertInRun(
+        stateOf(partition).leaderEpoch === leaderEpoch,
+        `${hostOf(leader)} lost leadership because of records damaged on the way`,
       );
     }
-    const [victim, sinceMs] = [stateOf(partition).leader, world.nowMs];
-    flipInBatch(cluster, victim, partitionName(TOPIC, partition), prng, (length) => {
-      const records = [61, length - 1] as const;
-      return prng.pick([...HEADER_PARTS, records, records]);
-    });
-    const writing = write(prng.integer(0, 10));
-    await topic.read(partition);
-    if (failsOver) cluster.boot(preferred);
-    await writing;
-    await cluster.untilWhole(WHOLE_WITHIN_MS);
-    await untilLogged('the repair is logged', victim, 'repaired a damaged segment', sinceMs);
+
+    await cluster.untilFullyHealthy();
+    await write(prng.integer(5, 60));
+    const untilFollowed = topic.follow();
+    for (let round = prng.integer(2, 5); round > 0; round--) {
+      const [partition, kind] = [prng.pick(topic.partitions), prng.pick(FAULTS)];
+      await (kind === 'onTheWay'
+        ? flipOnTheWay(partition)
+        : flipOnDisk(partition, kind === 'next'));
+      failOnAnomalies(
+        lines
+          .filter(({ level }) => level === 'error')
+          .map(({ process, event }) => `error line: ${process}: ${event}`),
+      );
+      await write(prng.integer(1, 30));
+    }
+    await topic.readAll();
     await topic.untilCopied();
-  }
-
-  /** Damages the next message with records from the leader to another broker or to the client. */
-  async function flipOnTheWay(partition: number): Promise<void> {
-    const { leader, leaderEpoch } = stateOf(partition);
-    const followers = cluster.ids.filter((id) => id !== leader).map(hostOf);
-    const target = prng.pick([...followers, ...followers, 'client']);
-    const { network } = world;
-    network.overhear = (from, to, packet) => {
-      if (from !== hostOf(leader) || to !== target || packet.kind !== 'message') return;
-      const at = Buffer.from(packet.body).indexOf(MARK);
-      if (at < 0) return;
-      packet.body[at] = (packet.body[at] ?? 0) ^ (1 << prng.integer(0, 7));
-      network.overhear = undefined;
-      world.note('flip', target, `a message from ${from}`);
-    };
-    while (network.overhear !== undefined) await topic.write(partition);
-    const what = `${hostOf(leader)} learns that its records arrived damaged at ${target}`;
-    await untilLogged(what, leader, 'records arrived damaged', world.nowMs - QUIET_MS);
-    await cluster.untilWhole(WHOLE_WITHIN_MS);
-    check(
-      stateOf(partition).leaderEpoch === leaderEpoch,
-      `${hostOf(leader)} lost leadership because of records damaged on the way`,
-    );
-  }
-
-  await cluster.untilWhole();
-  await write(prng.integer(5, 60));
-  const untilFollowed = topic.follow();
-  for (let round = prng.integer(2, 5); round > 0; round--) {
-    const [partition, kind] = [prng.pick(topic.partitions), prng.pick(FAULTS)];
-    await (kind === 'onTheWay' ? flipOnTheWay(partition) : flipOnDisk(partition, kind === 'next'));
-    report(
-      lines
-        .filter(({ level }) => level === 'error')
-        .map(({ process, event }) => `error line: ${process}: ${event}`),
-    );
-    await write(prng.integer(1, 30));
-  }
-  await topic.readAll();
-  await topic.untilCopied();
-  await untilFollowed();
-});
+    await untilFollowed();
+  },
+);

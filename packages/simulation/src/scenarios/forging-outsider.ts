@@ -1,6 +1,6 @@
 /** Runs the scenario `failover` while an intruder sends forged messages to the nodes' internal services. */
 import type { Scenario } from '../cluster/run.ts';
-import { startOutsider } from '../workloads/outsider.ts';
+import { startIntruder } from '../workloads/outsider.ts';
 import { Prng } from '../world/prng.ts';
 import { failoverRun } from './failover.ts';
 
@@ -9,6 +9,6 @@ export const forgingOutsiderRun: Scenario = (seed, options) => {
   return failoverRun(seed, {
     ...options,
     ...(isOpen && { secrets: [] }),
-    companion: (rig) => startOutsider(rig, { isOpen, topics: 1 }),
+    companion: (rig) => startIntruder(rig, { isOpen, topics: 1 }),
   });
 };

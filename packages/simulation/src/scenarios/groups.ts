@@ -5,11 +5,11 @@
  * evenly.
  */
 import type { Scenario } from '../cluster/run.ts';
-import { CLUSTER_SECRET, WITHIN_MS } from '../cluster/simulated-cluster.ts';
-import { anyOutage } from '../faults/outages.ts';
+import { CLUSTER_SECRET, LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
+import { runRandomOutage } from '../faults/outages.ts';
 import type { GroupInstance } from '../workloads/group-member.ts';
 import { GroupWorkload } from '../workloads/group-workload.ts';
-import { scripted } from '../workloads/rig.ts';
+import { scriptedScenario } from '../workloads/rig.ts';
 import { KAFKA_SETTINGS } from '../workloads/kafka/kafka-clients.ts';
 
 const SESSION_TIMEOUT_MS = 6_000;
@@ -24,7 +24,7 @@ const MEMBER_FAULTS = ['kill', 'freeze', 'cut off', 'cut out', 'cut into'] as co
 
 /** `speaksKafka`: some members, or all, speak the Kafka protocol. */
 export const groupsRun = ({ speaksKafka }: { readonly speaksKafka: boolean }): Scenario =>
-  scripted(
+  scriptedScenario(
     'groups',
     async ({ world, prng, start }) => {
       const partitions = prng.integer(1, 8);
@@ -72,7 +72,7 @@ export const groupsRun = ({ speaksKafka }: { readonly speaksKafka: boolean }): S
         // Wait for the member's fault to end, or let it overlap with another, such as a broker's.
         const next = prng.pick(['wait', 'wait', 'hurt a broker', 'go on'] as const);
         if (next === 'wait') await restored;
-        if (next === 'hurt a broker') await anyOutage(cluster, prng, 4_000);
+        if (next === 'hurt a broker') await runRandomOutage(cluster, prng, 4_000);
       }
 
       async function disturb(): Promise<void> {
@@ -87,12 +87,12 @@ export const groupsRun = ({ speaksKafka }: { readonly speaksKafka: boolean }): S
         if (!isGentle && running.length > 0) kinds.push('member', 'member');
         if (kinds.length === 0) return;
         const kind = prng.pick(kinds);
-        if (kind === 'broker') return anyOutage(cluster, prng, 4_000);
+        if (kind === 'broker') return runRandomOutage(cluster, prng, 4_000);
         const member = prng.pick(kind === 'join' ? away : running);
         if (kind === 'member') return hurtMember(member);
         note(kind, member);
         if (kind === 'join') member.boot();
-        else await world.within(`${member.name} leaves`, 2 * WITHIN_MS, member.stop());
+        else await world.within(`${member.name} leaves`, 2 * LIVENESS_TIMEOUT_MS, member.stop());
       }
 
       await group.start(client);
@@ -102,10 +102,10 @@ export const groupsRun = ({ speaksKafka }: { readonly speaksKafka: boolean }): S
         await group.checkCommitted(client);
       }
       await group.stopSending();
-      await world.until('no member is hurt', () => hurt.size === 0, WITHIN_MS);
+      await world.until('no member is hurt', () => hurt.size === 0, LIVENESS_TIMEOUT_MS);
       await group.finish(client);
       world.tally.acknowledged = group.sent;
-      world.count('repeated', group.ledger.repeated);
+      world.count('repeated', group.ledger.redeliveredCount);
     },
     { clockDrift: 0.005 },
   );

@@ -13,10 +13,10 @@ import { RelevoError, stringHeaders } from '@relevo/client';
 import type { Receipt, Relevo } from '@relevo/client';
 import { JOB_ID_HEADER, ORIGIN_HEADER } from '@relevo/domain/queue-headers';
 import type { Scenario } from '../cluster/run.ts';
-import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
-import { outage } from '../faults/outages.ts';
-import { scripted } from '../workloads/rig.ts';
-import type { Rig } from '../workloads/rig.ts';
+import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
+import { runOutage } from '../faults/outages.ts';
+import { scriptedScenario } from '../workloads/rig.ts';
+import type { ClusterFixture } from '../workloads/rig.ts';
 import { TOPIC, connectClient } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
 import { WALL_EPOCH_MS } from '../world/simulated-process.ts';
@@ -26,7 +26,7 @@ const ROUNDS = 2;
 const OWNERS = ['owner-0', 'owner-1'];
 const RIVALS = ['rival-0', 'rival-1', 'rival-2'];
 const SHARED_NAMES = ['shared-0', 'shared-1'];
-const PATIENT = { timeoutMs: WITHIN_MS };
+const PATIENT = { timeoutMs: LIVENESS_TIMEOUT_MS };
 /** Enough for a new worker to reach the leaders of all partitions. */
 const START_MS = 500;
 const DAY_MS = 86_400_000;
@@ -45,45 +45,52 @@ interface Stored extends Pick<Receipt, 'topic' | 'partition' | 'offset'> {
   readonly isCopy: boolean;
 }
 
-export const jobNamesRun: Scenario = scripted('job-names', async ({ world, prng, start }) => {
-  const rig = await start({ settings: () => ({ 'offsets.topic.num.partitions': '1' }) });
-  const { cluster, client } = rig;
-  // With a minimum of 3, an outage holds up the records while their plans can still be stored.
-  const config = { 'min.insync.replicas': prng.pick([2, 3]) };
-  await client.admin.createTopic({ topic: TOPIC, partitions: 2, config });
-  const shop = new Shop(rig, prng);
-  await shop.open();
-  const running = new Map<string, Promise<void>>();
-  const boot = (name: string): void => {
-    const done = OWNERS.includes(name) ? shop.own(name) : shop.compete(name);
-    running.set(
-      name,
-      done.catch((error: unknown) => world.fail(error)),
-    );
-  };
-  [...OWNERS, ...RIVALS].forEach(boot);
-  for (let round = 0; round < ROUNDS; round++) {
-    await world.sleep(prng.between(100, 400));
-    const kind = prng.pick(['kill', 'powerCut', 'pause', 'pause'] as const);
-    const over = outage(cluster, prng.pick(cluster.ids), kind, prng.between(400, 3_000));
-    for (const name of RIVALS.filter(() => prng.chance(0.5))) {
-      await world.sleep(prng.between(0, 200));
-      await world.process(name).kill({ unsynced: 'keep' });
-      boot(name);
+export const jobNamesRun: Scenario = scriptedScenario(
+  'job-names',
+  async ({ world, prng, start }) => {
+    const rig = await start({ settings: () => ({ 'offsets.topic.num.partitions': '1' }) });
+    const { cluster, client } = rig;
+    // With a minimum of 3, an outage holds up the records while their plans can still be stored.
+    const config = { 'min.insync.replicas': prng.pick([2, 3]) };
+    await client.admin.createTopic({ topic: TOPIC, partitions: 2, config });
+    const shop = new JobNameWorkload(rig, prng);
+    await shop.open();
+    const running = new Map<string, Promise<void>>();
+    const boot = (name: string): void => {
+      const done = OWNERS.includes(name) ? shop.useOwnName(name) : shop.useSharedNames(name);
+      running.set(
+        name,
+        done.catch((error: unknown) => world.fail(error)),
+      );
+    };
+    [...OWNERS, ...RIVALS].forEach(boot);
+    for (let round = 0; round < ROUNDS; round++) {
+      await world.sleep(prng.between(100, 400));
+      const kind = prng.pick(['kill', 'powerCut', 'pause', 'pause'] as const);
+      const over = runOutage(cluster, prng.pick(cluster.ids), kind, prng.between(400, 3_000));
+      for (const name of RIVALS.filter(() => prng.chance(0.5))) {
+        await world.sleep(prng.between(0, 200));
+        await world.process(name).kill({ unsynced: 'keep' });
+        boot(name);
+      }
+      await over;
     }
-    await over;
-  }
-  await world.sleep(300);
-  shop.isClosing = true;
-  await world.within('every call succeeds', 2 * WITHIN_MS, Promise.all(running.values()));
-  // Late copies of the calls get time to do harm.
-  await world.sleep(3_000);
-  await world.within('the jobs are checked', WITHIN_MS, shop.check());
-});
+    await world.sleep(300);
+    shop.isClosing = true;
+    await world.within(
+      'every call succeeds',
+      2 * LIVENESS_TIMEOUT_MS,
+      Promise.all(running.values()),
+    );
+    // Late copies of the calls get time to do harm.
+    await world.sleep(3_000);
+    await world.within('the jobs are checked', LIVENESS_TIMEOUT_MS, shop.check());
+  },
+);
 
-class Shop {
+class JobNameWorkload {
   isClosing = false;
-  readonly #rig: Rig;
+  readonly #rig: ClusterFixture;
   readonly #prng: Prng;
   /** The answers of all sends, by their values, which are unique. */
   readonly #answers = new Map<string, { readonly jobId: string; readonly receipt: Receipt }>();
@@ -91,7 +98,7 @@ class Shop {
   #sends = 0;
   #retries = 0;
 
-  constructor(rig: Rig, prng: Prng) {
+  constructor(rig: ClusterFixture, prng: Prng) {
     this.#rig = rig;
     this.#prng = prng;
   }
@@ -117,7 +124,7 @@ class Shop {
   }
 
   /** Uses a name alone, and compares each answer with the model. */
-  async own(jobId: string): Promise<void> {
+  async useOwnName(jobId: string): Promise<void> {
     const { world, cluster } = this.#rig;
     const client = await connectClient(world, jobId, cluster.addresses);
     const { queues } = client.admin;
@@ -183,7 +190,7 @@ class Shop {
   }
 
   /** Uses names that others use too. */
-  async compete(process: string): Promise<void> {
+  async useSharedNames(process: string): Promise<void> {
     const { world, cluster } = this.#rig;
     const client = await connectClient(world, process, cluster.addresses);
     const { incarnation } = world.process(process);

@@ -12,16 +12,16 @@ import type { JobReceipt, Relevo } from '@relevo/client';
 import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import { ORIGIN_HEADER } from '@relevo/domain/queue-headers';
 import type { BrokerParts } from '@relevo/server/node-types';
-import { CLUSTER } from '@relevo/services/core/access';
-import { report } from '../cluster/run.ts';
+import { INTERNAL_CALLER } from '@relevo/services/core/access';
+import { failOnAnomalies } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
-import { Faults } from '../faults/aimed-faults.ts';
-import type { Triggers } from '../faults/aimed-faults.ts';
+import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
+import { TargetedFaults } from '../faults/aimed-faults.ts';
+import type { BatchTriggers } from '../faults/aimed-faults.ts';
 import { QUEUE_SETTINGS } from '../workloads/queues/queue-workload.ts';
-import { scripted } from '../workloads/rig.ts';
-import { bootActor, connectSdk, pause, stageOf } from '../workloads/stage.ts';
-import type { Actor, Stage } from '../workloads/stage.ts';
+import { scriptedScenario } from '../workloads/rig.ts';
+import { bootActor, connectSdk, pause, createWorkloadContext } from '../workloads/stage.ts';
+import type { Actor, WorkloadContext } from '../workloads/stage.ts';
 
 /** Each queue reads the topic of the same name. */
 const [WITH_LETTERS, WITHOUT] = ['jobs_kept', 'jobs_skipped'];
@@ -30,7 +30,7 @@ const DEAD_LETTERS = 'failed';
 const OPERATORS = ['operator-0', 'operator-1', 'operator-2'];
 const SETTINGS = { ...QUEUE_SETTINGS, 'offsets.topic.num.partitions': '1' };
 const ROUNDS = 2;
-const TRIGGERS: Triggers = {
+const TRIGGERS: BatchTriggers = {
   'a copy is written': ({ partition }) => partition.startsWith(WITH_LETTERS),
   'a redrive has committed': ({ partition, coordinatorEpoch }) =>
     partition.startsWith(WITH_LETTERS) && coordinatorEpoch >= 0,
@@ -47,80 +47,92 @@ interface Job {
   readonly retries: { readonly of: number; readonly offset: number; readonly isRepeat: boolean }[];
 }
 
-interface RetryStage extends Stage {
+interface RetryStage extends WorkloadContext {
   readonly jobs: Job[];
 }
 
-export const jobRetriesRun: Scenario = scripted('job-retries', async ({ world, prng, start }) => {
-  const { cluster, client } = await start({ settings: () => SETTINGS, isRecorded: () => true });
-  const { admin } = client;
-  const stage: RetryStage = { ...stageOf(world, cluster.addresses), jobs: [] };
-  const brokers: BrokerParts[] = [];
-  cluster.watchBrokers((parts, id) => (brokers[id] = parts));
-  for (const topic of [...QUEUES, DEAD_LETTERS]) await admin.createTopic({ topic, partitions: 2 });
-  const addJobs = async (count: number): Promise<void> => {
-    const wanted = QUEUES.flatMap((topic) =>
-      Array.from({ length: count }, () => ({
-        topic,
-        partition: prng.integer(0, 1),
-        value: String(prng.integer(1, 3)),
-      })),
-    );
-    const receipts = await client.producer().send(wanted);
-    for (const [at, receipt] of receipts.entries()) {
-      const failures = Number(wanted[at]?.value);
-      stage.jobs.push({ receipt, failures, seen: new Set(), retries: [] });
-    }
-  };
-  const finish = (): Promise<unknown> =>
-    world.within(
-      'every job succeeds',
-      3 * WITHIN_MS,
-      Promise.all(stage.jobs.map((job) => retryUntilAccepted(stage, client, job))),
-    );
-  /** The offsets at which the worker has got each origin. */
-  const started = new Map<string, Set<number>>();
-  bootActor({ stage, name: 'worker', prng }, (actor) => work(actor, started));
-  // The first retries create the coordinators' topics, which needs all brokers.
-  await addJobs(1);
-  await finish();
+export const jobRetriesRun: Scenario = scriptedScenario(
+  'job-retries',
+  async ({ world, prng, start }) => {
+    const { cluster, client } = await start({ settings: () => SETTINGS, isRecorded: () => true });
+    const { admin } = client;
+    const stage: RetryStage = { ...createWorkloadContext(world, cluster.addresses), jobs: [] };
+    const brokers: BrokerParts[] = [];
+    cluster.watchBrokers((parts, id) => (brokers[id] = parts));
+    for (const topic of [...QUEUES, DEAD_LETTERS])
+      await admin.createTopic({ topic, partitions: 2 });
+    const addJobs = async (count: number): Promise<void> => {
+      const wanted = QUEUES.flatMap((topic) =>
+        Array.from({ length: count }, () => ({
+          topic,
+          partition: prng.integer(0, 1),
+          value: String(prng.integer(1, 3)),
+        })),
+      );
+      const receipts = await client.producer().send(wanted);
+      for (const [at, receipt] of receipts.entries()) {
+        const failures = Number(wanted[at]?.value);
+        stage.jobs.push({ receipt, failures, seen: new Set(), retries: [] });
+      }
+    };
+    const finish = (): Promise<unknown> =>
+      world.within(
+        'every job succeeds',
+        3 * LIVENESS_TIMEOUT_MS,
+        Promise.all(stage.jobs.map((job) => retryUntilAccepted(stage, client, job))),
+      );
+    /** The offsets at which the worker has got each origin. */
+    const started = new Map<string, Set<number>>();
+    bootActor({ stage, name: 'worker', prng }, (actor) => work(actor, started));
+    // The first retries create the coordinators' topics, which needs all brokers.
+    await addJobs(1);
+    await finish();
 
-  const faults = new Faults(cluster);
-  const boot = (name: string): void => bootActor({ stage, name, prng }, operate);
-  OPERATORS.forEach(boot);
-  for (let round = 0; round < ROUNDS; round++) {
-    await addJobs(3);
-    await world.sleep(prng.between(0, 40));
-    // A broker redrives for the console. It may be fenced or killed.
-    const redrive = { topic: DEAD_LETTERS, group: WITH_LETTERS, execute: true };
-    const via = prng.pick(cluster.ids);
-    if (prng.chance(0.5))
-      void Promise.allSettled([brokers[via]?.inspection.redrives.run(CLUSTER, redrive)]);
-    const writer = await faults.aim(TRIGGERS);
-    const hurt = OPERATORS.filter(() => prng.chance(0.4)).map((name) =>
-      faults.hurtClient(name, () => boot(name)),
-    );
-    await Promise.all([...hurt, faults.hurtBroker(prng.pick([writer, via]))]);
-    await world.until('the cluster is healthy', () => cluster.unhealthy().length === 0, WITHIN_MS);
-  }
-  stage.phase = 'ending';
-  for (const name of OPERATORS) await world.process(name).kill({ unsynced: 'keep' });
-  await finish();
-  const last = await untilAnswered(stage, () => admin.queues.redrive(WITH_LETTERS));
-  if (last.redriven > 0) report([`S10: ${last.redriven} dead letters were still waiting`]);
-  const lines = await world.within('everything is read', WITHIN_MS, readLines(client));
-  for (const job of stage.jobs) {
-    const line = lines.get(originOf(job.receipt)) ?? [];
-    report([...checkLine(job, line, started.get(originOf(job.receipt)))]);
-    for (const offset of line) {
-      const status = await admin.queues.job(job.receipt.topic, { ...job.receipt, offset });
-      if (status.offset !== line.at(-1))
-        report([`S10: ${originOf(job.receipt)} leads from ${offset} to ${status.offset}`]);
+    const faults = new TargetedFaults(cluster);
+    const boot = (name: string): void => bootActor({ stage, name, prng }, operate);
+    OPERATORS.forEach(boot);
+    for (let round = 0; round < ROUNDS; round++) {
+      await addJobs(3);
+      await world.sleep(prng.between(0, 40));
+      // A broker redrives for the console. It may be fenced or killed.
+      const redrive = { topic: DEAD_LETTERS, group: WITH_LETTERS, execute: true };
+      const via = prng.pick(cluster.ids);
+      if (prng.chance(0.5))
+        void Promise.allSettled([brokers[via]?.inspection.redrives.run(INTERNAL_CALLER, redrive)]);
+      const writer = await faults.waitForTrigger(TRIGGERS);
+      const hurt = OPERATORS.filter(() => prng.chance(0.4)).map((name) =>
+        faults.injectClientFault(name, () => boot(name)),
+      );
+      await Promise.all([...hurt, faults.injectBrokerFault(prng.pick([writer, via]))]);
+      await world.until(
+        'the cluster is healthy',
+        () => cluster.healthProblems().length === 0,
+        LIVENESS_TIMEOUT_MS,
+      );
     }
-    world.tally.acknowledged += job.retries.length;
-  }
-  if (lines.size !== stage.jobs.length) report(['S10: a copy has no origin, or an unknown one']);
-});
+    stage.phase = 'ending';
+    for (const name of OPERATORS) await world.process(name).kill({ unsynced: 'keep' });
+    await finish();
+    const last = await untilAnswered(stage, () => admin.queues.redrive(WITH_LETTERS));
+    if (last.redriven > 0)
+      failOnAnomalies([`S10: ${last.redriven} dead letters were still waiting`]);
+    const lines = await world.within('everything is read', LIVENESS_TIMEOUT_MS, readLines(client));
+    for (const job of stage.jobs) {
+      const line = lines.get(originOf(job.receipt)) ?? [];
+      failOnAnomalies([...checkLine(job, line, started.get(originOf(job.receipt)))]);
+      for (const offset of line) {
+        const status = await admin.queues.job(job.receipt.topic, { ...job.receipt, offset });
+        if (status.offset !== line.at(-1))
+          failOnAnomalies([
+            `S10: ${originOf(job.receipt)} leads from ${offset} to ${status.offset}`,
+          ]);
+      }
+      world.tally.acknowledged += job.retries.length;
+    }
+    if (lines.size !== stage.jobs.length)
+      failOnAnomalies(['S10: a copy has no origin, or an unknown one']);
+  },
+);
 
 const originOf = ({ topic, partition, offset }: JobReceipt): string =>
   `${topic}:${partition}:${offset}`;
@@ -158,12 +170,18 @@ async function operate(actor: Actor<RetryStage>): Promise<void> {
 }
 
 /** Returns whether the job's newest copy has succeeded. */
-async function retryIfFailed(stage: Stage, { admin }: Relevo, job: Job): Promise<boolean> {
+async function retryIfFailed(
+  stage: WorkloadContext,
+  { admin }: Relevo,
+  job: Job,
+): Promise<boolean> {
   const { receipt, seen, retries } = job;
   const known = Math.max(...seen, ...retries.map(({ offset }) => offset));
   const status = await admin.queues.job(receipt.topic, receipt);
   if (status.offset < known)
-    report([`S10: ${originOf(receipt)} leads to ${status.offset}, although ${known} is known`]);
+    failOnAnomalies([
+      `S10: ${originOf(receipt)} leads to ${status.offset}, although ${known} is known`,
+    ]);
   seen.add(status.offset);
   if (status.state === 'failed') {
     const { offset, isRepeat } = await admin.queues.retry(receipt.topic, status);
@@ -173,12 +191,15 @@ async function retryIfFailed(stage: Stage, { admin }: Relevo, job: Job): Promise
   return status.state === 'accepted';
 }
 
-async function retryUntilAccepted(stage: Stage, client: Relevo, job: Job): Promise<void> {
+async function retryUntilAccepted(stage: WorkloadContext, client: Relevo, job: Job): Promise<void> {
   while (!(await untilAnswered(stage, () => retryIfFailed(stage, client, job))))
     await stage.world.sleep(100);
 }
 
-async function untilAnswered<Answer>(stage: Stage, call: () => Promise<Answer>): Promise<Answer> {
+async function untilAnswered<Answer>(
+  stage: WorkloadContext,
+  call: () => Promise<Answer>,
+): Promise<Answer> {
   for (;;) {
     try {
       return await call();
@@ -190,7 +211,7 @@ async function untilAnswered<Answer>(stage: Stage, call: () => Promise<Answer>):
 }
 
 /** Calls may time out or be fenced, but the retry of a failed job must not be refused. */
-function tolerate(stage: Stage, error: unknown): void {
+function tolerate(stage: WorkloadContext, error: unknown): void {
   if (!(error instanceof RelevoError)) throw error;
   if (['INVALID_RECORD_STATE', 'RESOURCE_NOT_FOUND', 'POLICY_VIOLATION'].includes(error.code))
     throw error;

@@ -19,9 +19,9 @@ import { crc32c } from '@relevo/record/crc32c';
 import { decodeRecords } from '@relevo/record/records';
 import { JournalRound } from '@relevo/log/journal/journal-round';
 import { batchesOf } from '@relevo/record/validate';
-import { check } from '../cluster/run.ts';
+import { assertInRun } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { scripted } from '../workloads/rig.ts';
+import { scriptedScenario } from '../workloads/rig.ts';
 import type { Prng } from '../world/prng.ts';
 import type { EventOwner } from '../world/scheduler.ts';
 import { SimulatedDisk } from '../world/simulated-disk.ts';
@@ -33,8 +33,8 @@ const NOW_MS = 1_750_000_000_000;
 const FIRST_ID = uuid('A'.repeat(22));
 const LATER_IDS = ['B', 'C'].map((letter) => uuid(letter.repeat(22)));
 
-export const journalRun: Scenario = scripted('journal', async ({ world, prng }) => {
-  const history = new History(world, prng);
+export const journalRun: Scenario = scriptedScenario('journal', async ({ world, prng }) => {
+  const history = new JournalRun(world, prng);
   for (let step = 0; step < STEPS; step++) await history.step();
 });
 
@@ -62,7 +62,7 @@ const newModel = (partition: number, topicId: Uuid): Model => ({
 
 type Action = (log: PartitionLog, model: Model) => unknown;
 
-class History {
+class JournalRun {
   readonly #world: World;
   readonly #prng: Prng;
   readonly #disk: SimulatedDisk;
@@ -178,7 +178,7 @@ class History {
   /** Opens an extra log, and fails it with a write error while one of its records is only in the journal. */
   async #failAnother(): Promise<void> {
     const log = this.#open(newModel(10 + this.#failed.length, FIRST_ID));
-    await log.make();
+    await log.prepareForAppends();
     const batches: Uint8Array[] = [];
     for (const value of 'ab') {
       batches.push(append(log, value));
@@ -189,7 +189,7 @@ class History {
     this.#disk.fail({ operation: 'write', path: new RegExp(path) });
     await unless('offline', () => append(log, 'c'));
     await log.flush();
-    check(log.state === 'offline', 'L3: a log stays online after a failed write');
+    assertInRun(log.state === 'offline', 'L3: a log stays online after a failed write');
   }
 
   /** Runs some operations while writes fail with FULL, as if another program had filled the disk. */
@@ -212,7 +212,7 @@ class History {
     await this.#checkReads(log, model);
     const reopens = this.#prng.chance(0.3) && !log.isNew;
     if (reopens) {
-      await this.#directory.drop(model.name);
+      await this.#directory.closeOffline(model.name);
       await unless('diskFull', () => this.#open(model));
     }
     await this.#world.sleep(0);
@@ -224,7 +224,7 @@ class History {
 
   async #checkReads(log: PartitionLog, { name, values }: Model): Promise<void> {
     const found = await readValues(log);
-    check(found.join() === values.join(), `L5: a reader of ${name} gets other records`);
+    assertInRun(found.join() === values.join(), `L5: a reader of ${name} gets other records`);
   }
 
   async #restart(): Promise<void> {
@@ -246,7 +246,7 @@ class History {
     const replayed = withJournal(this.#disk.port(), ROOT).disk;
     for (const { path, bytes } of this.#failed) {
       const found = readFile(replayed, path)?.subarray(0, bytes.length);
-      check(found !== undefined && bytesEqual(found, bytes), `L6: ${path} has lost records`);
+      assertInRun(found !== undefined && bytesEqual(found, bytes), `L6: ${path} has lost records`);
     }
     this.#owner = { ...this.#owner, alive: true };
     this.#directory = this.#boot();
@@ -257,12 +257,12 @@ class History {
   async #checkRecovered(model: Model, least: number): Promise<void> {
     const { name, topicId, values, before } = model;
     const found = await readValues(this.#open(model));
-    check(found.length >= least, `L6: ${name} has ${found.length} of ${least} records`);
+    assertInRun(found.length >= least, `L6: ${name} has ${found.length} of ${least} records`);
     const isBeginning = (all: readonly string[]): boolean =>
       found.every((value, at) => value === all[at]);
-    check([values, ...before].some(isBeginning), `L1: ${name} has records that it never had`);
+    assertInRun([values, ...before].some(isBeginning), `L1: ${name} has records that it never had`);
     const isMarked = this.#directory.wasTruncated(name, topicId);
-    check(this.#mayBeTorn || !isMarked, `L4: a kill has marked ${name} as truncated`);
+    assertInRun(this.#mayBeTorn || !isMarked, `L4: a kill has marked ${name} as truncated`);
     model.values = found;
     model.before = [];
     model.synced = model.acknowledged = found.length;
@@ -307,7 +307,7 @@ async function readValues(log: PartitionLog): Promise<string[]> {
   const values: string[] = [];
   while (values.length < log.logEndOffset) {
     const bytes = await log.read(values.length as Offset, 2000, log.logEndOffset, true);
-    check(bytes.length > 0, `L5: a reader of ${log.directory} gets nothing`);
+    assertInRun(bytes.length > 0, `L5: a reader of ${log.directory} gets nothing`);
     for (const { at, sizeInBytes } of batchesOf(bytes))
       for (const { value } of decodeRecords(bytes.subarray(at, at + sizeInBytes)))
         values.push(utf8Decode(defined(value ?? undefined, 'a value')));

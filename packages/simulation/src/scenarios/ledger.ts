@@ -10,15 +10,15 @@ import { assert, defined } from '@relevo/base/assert';
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { StateBudgets } from '@relevo/base/state-budgets';
 import { RelevoError } from '@relevo/client';
-import { NOTHING } from '@relevo/coordination/shard';
+import { EMPTY_DECISION } from '@relevo/coordination/shard';
 import type { CallId, CoordinatorRecord, Decision, Shard } from '@relevo/coordination/shard';
 import { ShardHost } from '@relevo/node/coordinators/shard-host';
-import { check } from '../cluster/run.ts';
+import { assertInRun } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
-import { anyOutage } from '../faults/outages.ts';
-import { readUntil, repeat, scripted } from '../workloads/rig.ts';
-import type { Rig } from '../workloads/rig.ts';
+import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
+import { runRandomOutage } from '../faults/outages.ts';
+import { readUntil, repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
+import type { ClusterFixture } from '../workloads/rig.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
 
 const TOPIC = '__relevo_ledger';
@@ -53,12 +53,12 @@ class LedgerShard implements Shard<Asked, number, never> {
     const values = [...this.#counters].map(([name, value]) => (name === SUM ? -value : value));
     const difference = values.reduce((sum, value) => sum + value, 0);
     assert(difference === 0, 'a decision is in the log as a whole', { size, difference });
-    return NOTHING;
+    return EMPTY_DECISION;
   }
 
-  forget(): void {}
-  tick = (): Decision<number, never> => NOTHING;
-  topicsChanged = (): Decision<number, never> => NOTHING;
+  abandonCall(): void {}
+  tick = (): Decision<number, never> => EMPTY_DECISION;
+  topicsChanged = (): Decision<number, never> => EMPTY_DECISION;
   nextDeadlineMs = (): undefined => undefined;
 
   #valueOf(counter: string): number {
@@ -81,7 +81,7 @@ async function refused(what: string, call: Promise<unknown>): Promise<void> {
   throw new Error(`${what} an internal topic was accepted`);
 }
 
-export const ledgerRun: Scenario = scripted('ledger', async ({ world, prng, start }) => {
+export const ledgerRun: Scenario = scriptedScenario('ledger', async ({ world, prng, start }) => {
   const ledgers = new Map<number, ShardHost<Asked, number, never>>();
   /** The counter values that calls have returned, keyed by `partition/counter`. */
   const answered = new Map<string, number[]>();
@@ -129,9 +129,9 @@ export const ledgerRun: Scenario = scripted('ledger', async ({ world, prng, star
       return world.sleep(5);
     }
     const what = `${counter} of ${TOPIC}-${number}`;
-    check(value >= atLeast + Number(add), `${what} was ${atLeast}, and then ${value}`);
+    assertInRun(value >= atLeast + Number(add), `${what} was ${atLeast}, and then ${value}`);
     if (add) {
-      check(!known.includes(value), `the value ${value} of ${what} was given to two callers`);
+      assertInRun(!known.includes(value), `the value ${value} of ${what} was given to two callers`);
       known.push(value);
       tally.acknowledged++;
     }
@@ -143,25 +143,31 @@ export const ledgerRun: Scenario = scripted('ledger', async ({ world, prng, star
   await Promise.all(
     cluster.ids.map((id) => defined(cluster.parts(id), 'a broker').internalTopics.ensure(topic)),
   );
-  const callers = Array.from({ length: CALLERS }, (_, at) => repeat(() => call(at % PARTITIONS)));
+  const callers = Array.from({ length: CALLERS }, (_, at) =>
+    repeatUntilStopped(() => call(at % PARTITIONS)),
+  );
   for (let round = prng.integer(2, 5); round > 0; round--) {
     await world.sleep(prng.integer(50, 1500));
-    await anyOutage(cluster, prng, 4_000);
+    await runRandomOutage(cluster, prng, 4_000);
   }
   const before = tally.acknowledged;
-  await world.until('counting goes on', () => tally.acknowledged > before + 20, WITHIN_MS);
+  await world.until(
+    'counting goes on',
+    () => tally.acknowledged > before + 20,
+    LIVENESS_TIMEOUT_MS,
+  );
   await Promise.all(callers.map((stop) => stop()));
   const logged = await readCounters(rig);
   for (const [key, values] of answered) {
     const [highest, last] = [Math.max(0, ...values), logged.get(key) ?? 0];
-    check(highest <= last, `P6: ${key} was ${highest}, but the log ends at ${last}`);
+    assertInRun(highest <= last, `P6: ${key} was ${highest}, but the log ends at ${last}`);
   }
   await refused('a client writes', client.producer().send({ topic: TOPIC, value: 'x' }));
   await refused('a client deletes', client.admin.deleteTopic(TOPIC));
 });
 
 /** Reads each counter's final value from the log, and checks that it rose by exactly one per record. */
-async function readCounters(rig: Rig): Promise<Map<string, number>> {
+async function readCounters(rig: ClusterFixture): Promise<Map<string, number>> {
   const counters = new Map<string, number>();
   for (const { partition, offset: end } of await rig.client.admin.listOffsets({ topic: TOPIC })) {
     if (end === 0) continue;
@@ -169,7 +175,7 @@ async function readCounters(rig: Rig): Promise<Map<string, number>> {
     await readUntil(rig, { partitions, maxWaitMs: 50 }, ({ offset, key, value }) => {
       const counter = `${partition}/${String(key)}`;
       const next = (counters.get(counter) ?? 0) + 1;
-      check(
+      assertInRun(
         Number(value) === next,
         `${counter} is ${String(value)} at offset ${offset}, where ${next} follows`,
       );

@@ -18,7 +18,7 @@ import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { nextOffsetAt, sizeInBytesAt } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
 import { decodeRecords } from '@relevo/record/records';
-import type { RunFigures, RunOptions } from '../cluster/run.ts';
+import type { RunStats, RunOptions } from '../cluster/run.ts';
 import { SECTOR_BYTES } from '../world/disk-image.ts';
 import { Prng } from '../world/prng.ts';
 import type { EventOwner } from '../world/scheduler.ts';
@@ -38,8 +38,8 @@ export const UNSYNCED_TAILS = 'unsynced-tails';
 export async function logInjuriesRun(
   seed: number | string,
   options: RunOptions = {},
-): Promise<RunFigures> {
-  const run = new InjuriesRun(seed, options);
+): Promise<RunStats> {
+  const run = new LogDamageRun(seed, options);
   try {
     await run.run();
   } catch (error) {
@@ -58,7 +58,7 @@ interface Life {
   readonly log: PartitionLog;
 }
 
-class InjuriesRun {
+class LogDamageRun {
   readonly transcript: string[] = [];
   events = 0;
   readonly #prng: Prng;
@@ -82,7 +82,7 @@ class InjuriesRun {
   #acknowledged = 0;
   #injured: string | undefined;
   /** True if any file was damaged since the log was last created. */
-  #wasInjured = false;
+  #wasDamaged = false;
   #writeFailed = false;
   /** Earlier copies of the log's files, by path. A fault may put one back in place of the current file. */
   readonly #older: Map<string, Uint8Array> = new Map();
@@ -97,7 +97,7 @@ class InjuriesRun {
     this.#disk.port().syncDirectoryNow('/');
   }
 
-  figures(): RunFigures {
+  figures(): RunStats {
     const { injuries, noticed, failedWrites, powerCuts } = this.#counts;
     return {
       acknowledged: this.#acknowledged,
@@ -290,7 +290,7 @@ class InjuriesRun {
       end = log.truncateTo(to);
     } catch (error) {
       // Truncating may read data below the log start offset, and find damage that opening missed.
-      if (!(error instanceof LogError) || !this.#wasInjured) throw error;
+      if (!(error instanceof LogError) || !this.#wasDamaged) throw error;
       this.#writeFailed = true;
       this.#noticed(error);
       return;
@@ -358,7 +358,7 @@ class InjuriesRun {
       this.#note(`power cut: ${this.#disk.crash()}`);
     }
     await new Promise(setImmediate);
-    if (!this.#writeFailed && this.#prng.chance(0.4)) this.#injure();
+    if (!this.#writeFailed && this.#prng.chance(0.4)) this.#damage();
   }
 
   async #end(owner: EventOwner): Promise<void> {
@@ -384,7 +384,7 @@ class InjuriesRun {
     for (const path of this.#files()) this.#older.set(path, this.#disk.contents(path));
   }
 
-  #injure(): void {
+  #damage(): void {
     const path = this.#prng.pick(this.#files());
     const bytes = this.#disk.contents(path);
     const older = this.#older.get(path);
@@ -406,7 +406,7 @@ class InjuriesRun {
       this.#put(path, kind === 'shorten' ? changed.subarray(0, at) : changed);
     }
     this.#injured = path;
-    this.#wasInjured = true;
+    this.#wasDamaged = true;
     this.#counts.injuries++;
   }
 
@@ -469,7 +469,7 @@ class InjuriesRun {
     this.#startAtLeast = 0;
     this.#isStartUnknown = false;
     this.#injured = undefined;
-    this.#wasInjured = false;
+    this.#wasDamaged = false;
     this.#writeFailed = false;
     this.#note('created again');
   }

@@ -4,21 +4,21 @@
  * "unlucky" is frozen, cut off or killed, so its claims come late. The checkers of `queues` apply too.
  * Some queues without order per key have long locks, which outlast a slow failover and the wait for claims.
  */
-import { report } from '../cluster/run.ts';
+import { failOnAnomalies } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { workWithKafka } from '../workloads/queues/kafka-worker.ts';
-import { cancelJobs, checkStarts, workLong } from '../workloads/queues/long-workers.ts';
-import type { Start } from '../workloads/queues/long-workers.ts';
-import { JOBS } from '../workloads/queues/queue-stage.ts';
+import { cancelJobs, checkHandlerStarts, runLongJobs } from '../workloads/queues/long-workers.ts';
+import type { HandlerStart } from '../workloads/queues/long-workers.ts';
+import { JOBS_TOPIC } from '../workloads/queues/queue-stage.ts';
 import { QUEUE_SETTINGS, QueueWorkload } from '../workloads/queues/queue-workload.ts';
 import { workOnRelay } from '../workloads/queues/relay-worker.ts';
 import { connectClient } from '../workloads/workload.ts';
-import { bootCluster, staged } from './staged.ts';
+import { bootCluster, scenarioInWorld } from './staged.ts';
 
 const GRACE_MS = 3_000;
 const LONG_LOCKS = { lockMs: 15_000, isOrdered: false };
 
-export const longJobsRun: Scenario = staged(async (world) => {
+export const longJobsRun: Scenario = scenarioInWorld(async (world) => {
   const prng = world.prng.split('long-jobs');
   const cluster = bootCluster(world, () => ({
     ...QUEUE_SETTINGS,
@@ -26,8 +26,8 @@ export const longJobsRun: Scenario = staged(async (world) => {
     'group.consumer.session.timeout.ms': String(GRACE_MS),
     'log.roll.ms': '60000',
   }));
-  const starts: Start[] = [];
-  const unluckyStarts: Start[] = [];
+  const starts: HandlerStart[] = [];
+  const unluckyStarts: HandlerStart[] = [];
   const delay = world.prng.split('delay').pick(['none', 'none', 'failover', 'claim'] as const);
   // With free slots, a worker starts the jobs of a late one as soon as the leader gives them up.
   const concurrency = delay === 'claim' ? 200 : 6;
@@ -42,8 +42,8 @@ export const longJobsRun: Scenario = staged(async (world) => {
       ...(delay !== 'none' && LONG_LOCKS),
     },
     workers: {
-      steady: (actor) => workLong(actor, starts, concurrency),
-      unlucky: (actor) => workLong(actor, unluckyStarts, concurrency),
+      steady: (actor) => runLongJobs(actor, starts, concurrency),
+      unlucky: (actor) => runLongJobs(actor, unluckyStarts, concurrency),
       canceller: cancelJobs,
       ...(delay === 'none' &&
         prng.pick([{}, {}, { relay: workOnRelay }, { kafka: workWithKafka }])),
@@ -52,7 +52,7 @@ export const longJobsRun: Scenario = staged(async (world) => {
   await workload.untilHealthy();
   await workload.start();
   const { admin } = await connectClient(world, 'operator', cluster.addresses);
-  const leader = (): number => Math.max(0, cluster.partitions(JOBS)[0]?.leader ?? 0);
+  const leader = (): number => Math.max(0, cluster.partitions(JOBS_TOPIC)[0]?.leader ?? 0);
 
   /** A broker that returns gets its partitions back, so each restart makes two changes in a row. */
   async function changeLeader(): Promise<void> {
@@ -60,7 +60,7 @@ export const longJobsRun: Scenario = staged(async (world) => {
     world.count(`change of leader: ${how}`);
     if (how === 'election') {
       const replicas = [...cluster.ids.filter((each) => each !== id), id];
-      await admin.moves.start({ partitions: [{ topic: JOBS, partition: 0, replicas }] });
+      await admin.moves.start({ partitions: [{ topic: JOBS_TOPIC, partition: 0, replicas }] });
       await admin.electLeaders();
       return world.sleep(prng.between(0, 700));
     }
@@ -84,7 +84,7 @@ export const longJobsRun: Scenario = staged(async (world) => {
     world.process('unlucky').pause();
     await changeLeader();
     const changedMs = world.nowMs;
-    const isTakenOver = ({ job, atMs }: Start): boolean =>
+    const isTakenOver = ({ job, atMs }: HandlerStart): boolean =>
       atMs > changedMs + GRACE_MS && unluckyStarts.some((each) => each.job === job);
     while (world.nowMs < changedMs + 2 * GRACE_MS && !starts.some(isTakenOver))
       await world.sleep(20);
@@ -98,9 +98,9 @@ export const longJobsRun: Scenario = staged(async (world) => {
   else if (delay === 'claim') await claimLate();
   else {
     const boot = (): void => workload.clients.get('unlucky')?.();
-    const hurt = prng.chance(0.4) ? workload.faults.hurtClient('unlucky', boot) : undefined;
+    const hurt = prng.chance(0.4) ? workload.faults.injectClientFault('unlucky', boot) : undefined;
     for (let round = prng.integer(1, 2); round > 0; round--) await changeLeader();
     await hurt;
   }
-  report([...checkStarts(starts, await workload.finish())]);
+  failOnAnomalies([...checkHandlerStarts(starts, await workload.finish())]);
 });

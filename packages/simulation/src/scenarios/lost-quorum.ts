@@ -10,8 +10,8 @@ import { beginOutage } from '../faults/outages.ts';
 import { GroupWorkload } from '../workloads/group-workload.ts';
 import { KAFKA_SETTINGS } from '../workloads/kafka/kafka-clients.ts';
 import { probeLeases } from '../workloads/lease-probes.ts';
-import { repeat, scripted } from '../workloads/rig.ts';
-import type { Rig } from '../workloads/rig.ts';
+import { repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
+import type { ClusterFixture } from '../workloads/rig.ts';
 import { TOPIC, connectClient } from '../workloads/workload.ts';
 import { WrittenTopic } from '../workloads/written-topic.ts';
 import type { Prng } from '../world/prng.ts';
@@ -32,7 +32,7 @@ const SETTINGS = {
 const LEASES_END_MS = 4_500;
 const SERVED_WITHIN_MS = 3_000;
 
-export const lostQuorumRun: Scenario = scripted(
+export const lostQuorumRun: Scenario = scriptedScenario(
   'lost-quorum',
   async ({ world, prng, start }) => {
     const voters = prng.chance(0.3) ? [3, 4, 5] : [3];
@@ -62,8 +62,8 @@ export const lostQuorumRun: Scenario = scripted(
       { topic: 'flood', partitions: PARTITIONS },
     );
     await flood.write(0);
-    await cluster.until(() => (group.ledger.handed > 0 ? [] : ['the group has no record']));
-    await cluster.untilWhole();
+    await cluster.until(() => (group.ledger.deliveredCount > 0 ? [] : ['the group has no record']));
+    await cluster.untilFullyHealthy();
     const stops = [probeLeases(cluster), await beGreedy(rig, flood, prng.split('greed'))];
 
     let restoreQuorum = await loseQuorum(rig, prng);
@@ -71,7 +71,7 @@ export const lostQuorumRun: Scenario = scripted(
     const writes = Promise.all(flood.partitions.map((partition) => flood.write(partition)));
     await world.within('writes go on without a controller', SERVED_WITHIN_MS, writes);
     const { ledger, sent } = group;
-    const hasProcessed = (): boolean => ledger.handed - ledger.repeated > sent;
+    const hasProcessed = (): boolean => ledger.deliveredCount - ledger.redeliveredCount > sent;
     await world.until('the group goes on without a controller', hasProcessed, SERVED_WITHIN_MS);
 
     // A second member competes for the partitions as soon as any coordinator lets it join.
@@ -88,7 +88,7 @@ export const lostQuorumRun: Scenario = scripted(
     }
     restoreQuorum();
     await Promise.all([group.stopSending(), ...stops.map((stop) => stop())]);
-    await cluster.untilWhole();
+    await cluster.untilFullyHealthy();
     await group.finish(client);
     await flood.untilCopied();
     await flood.readAll();
@@ -97,7 +97,7 @@ export const lostQuorumRun: Scenario = scripted(
 );
 
 /** Stops a majority of the controllers, or cuts all off from the brokers. Returns a function that undoes this. */
-async function loseQuorum({ world, cluster }: Rig, prng: Prng): Promise<() => void> {
+async function loseQuorum({ world, cluster }: ClusterFixture, prng: Prng): Promise<() => void> {
   const kind = prng.pick(['kill', 'silentPowerCut', 'pause', 'unreachable'] as const);
   const { voters } = cluster;
   const spared = voters.length > 1 && prng.chance(0.5) ? prng.pick(voters) : undefined;
@@ -110,7 +110,7 @@ async function loseQuorum({ world, cluster }: Rig, prng: Prng): Promise<() => vo
 }
 
 /** Cuts one or two brokers off from the controllers, from the other brokers, or from both. Clients reach all. */
-function splitNetwork({ world, cluster }: Rig, prng: Prng): void {
+function splitNetwork({ world, cluster }: ClusterFixture, prng: Prng): void {
   const first = prng.pick(BROKERS);
   const side = prng.chance(0.5) ? [first] : BROKERS.filter((id) => id !== first);
   const others = prng.pick([cluster.voters, BROKERS, cluster.ids, cluster.ids]);
@@ -121,7 +121,7 @@ function splitNetwork({ world, cluster }: Rig, prng: Prng): void {
 
 /** Sends bursts of records and of requests for all metadata, each of which keeps a broker's thread busy. */
 async function beGreedy(
-  { world, cluster }: Rig,
+  { world, cluster }: ClusterFixture,
   flood: WrittenTopic,
   prng: Prng,
 ): Promise<() => Promise<void>> {
@@ -130,7 +130,7 @@ async function beGreedy(
   const { transport } = await world.boot('asker');
   const channels = BROKERS.map((id) => transport.dial(addressOf(id)));
   const bursts: Promise<unknown>[] = [];
-  const stop = repeat(() => {
+  const stop = repeatUntilStopped(() => {
     const channel = prng.pick(channels);
     for (let left = prng.integer(5, 30); left > 0; left--) {
       const asked = channel.call(

@@ -6,12 +6,12 @@
  */
 import { partitionName } from '@relevo/base/ids';
 import { journalNumber } from '@relevo/log/journal/journal-reader';
-import { batchesIn, directoryOf } from '../checkers/replica-checker.ts';
+import { batchesIn, replicaDirectoryOf } from '../checkers/replica-checker.ts';
 import type { CheckedCluster } from '../cluster/checked-cluster.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { hostOf } from '../cluster/simulated-cluster.ts';
 import { killAll } from '../faults/outages.ts';
-import { scripted } from '../workloads/rig.ts';
+import { scriptedScenario } from '../workloads/rig.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import { WrittenTopic } from '../workloads/written-topic.ts';
 import { SECTOR_BYTES } from '../world/disk-image.ts';
@@ -21,32 +21,35 @@ const PARTITIONS = 4;
 /** Long enough for a checkpoint to be written, which lets a broker notice if earlier records go missing. */
 const PAST_CHECKPOINT_MS = 6_000;
 
-export const lostSectorsRun: Scenario = scripted('lost-sectors', async ({ world, prng, start }) => {
-  const settings = prng.chance(0.5) ? {} : { 'log.young.bytes.max': '0' };
-  // With five brokers, the controllers keep their quorum while two of a partition's replicas are
-  // down.
-  const brokers = world.prng.split('brokers').chance(0.5) ? 3 : 5;
-  const rig = await start({ brokers, settings: () => settings });
-  const { cluster } = rig;
-  const topic = await WrittenTopic.create(rig, {
-    topic: TOPIC,
-    partitions: PARTITIONS,
-    replicationFactor: 3,
-  });
-  const write = (): Promise<void> =>
-    topic.writeSome(prng, prng.integer(5, 40), prng.pick([0, 50, 600]));
-  await cluster.untilWhole();
-  for (let round = prng.integer(1, 3); round > 0; round--) {
+export const lostSectorsRun: Scenario = scriptedScenario(
+  'lost-sectors',
+  async ({ world, prng, start }) => {
+    const settings = prng.chance(0.5) ? {} : { 'log.young.bytes.max': '0' };
+    // With five brokers, the controllers keep their quorum while two of a partition's replicas are
+    // down.
+    const brokers = world.prng.split('brokers').chance(0.5) ? 3 : 5;
+    const rig = await start({ brokers, settings: () => settings });
+    const { cluster } = rig;
+    const topic = await WrittenTopic.create(rig, {
+      topic: TOPIC,
+      partitions: PARTITIONS,
+      replicationFactor: 3,
+    });
+    const write = (): Promise<void> =>
+      topic.writeSome(prng, prng.integer(5, 40), prng.pick([0, 50, 600]));
+    await cluster.untilFullyHealthy();
+    for (let round = prng.integer(1, 3); round > 0; round--) {
+      await write();
+      if (prng.chance(0.3)) await world.sleep(PAST_CHECKPOINT_MS);
+      if (prng.chance(0.5)) await write();
+      await restartAll(cluster, prng);
+      await cluster.untilFullyHealthy();
+      await topic.untilCopied();
+    }
     await write();
-    if (prng.chance(0.3)) await world.sleep(PAST_CHECKPOINT_MS);
-    if (prng.chance(0.5)) await write();
-    await restartAll(cluster, prng);
-    await cluster.untilWhole();
     await topic.untilCopied();
-  }
-  await write();
-  await topic.untilCopied();
-});
+  },
+);
 
 async function restartAll(cluster: CheckedCluster, prng: Prng): Promise<void> {
   const ids = [...cluster.ids];
@@ -76,7 +79,7 @@ async function restartAll(cluster: CheckedCluster, prng: Prng): Promise<void> {
 function loseEnds(cluster: CheckedCluster, victim: number, prng: Prng): void {
   const { disk, dataDir } = cluster.replica(victim);
   const note = (kind: string, what: string): void => {
-    cluster.damage.injure(victim);
+    cluster.damage.markCorrupted(victim);
     cluster.world.count(kind);
     cluster.world.note('injury', hostOf(victim), what);
   };
@@ -102,7 +105,7 @@ function loseEnds(cluster: CheckedCluster, victim: number, prng: Prng): void {
   for (const { name } of disk.list(dataDir))
     if (journalNumber(name) !== undefined) loseSectors('journals', `${dataDir}/${name}`);
   for (let partition = 0; partition < PARTITIONS; partition++) {
-    const directory = directoryOf(dataDir, partitionName(TOPIC, partition));
+    const directory = replicaDirectoryOf(dataDir, partitionName(TOPIC, partition));
     if (disk.lookup(directory) === undefined || prng.chance(0.3)) continue;
     const last = disk.list(directory).findLast(({ name }) => name.endsWith('.log'));
     if (last === undefined) continue;

@@ -9,12 +9,12 @@ import { partitionName } from '@relevo/base/ids';
 import type { Disk } from '@relevo/base/ports';
 import { RelevoError } from '@relevo/client';
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
-import { identifyPartition, isOrdinaryTopic } from '@relevo/log/files/partition-directory';
+import { identifyPartition, fitsDirectoryName } from '@relevo/log/files/partition-directory';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { WITHIN_MS, hostOf } from '../cluster/simulated-cluster.ts';
+import { LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
 import { killAll } from '../faults/outages.ts';
-import { scripted } from '../workloads/rig.ts';
+import { scriptedScenario } from '../workloads/rig.ts';
 import { WrittenTopic } from '../workloads/written-topic.ts';
 import type { Prng } from '../world/prng.ts';
 
@@ -41,7 +41,7 @@ const ODD_NAMES = [
 const UNPORTABLE_NAMES = ['orders', 'Orders', 'ORDERS', 'nul.1', 'NUL.1'];
 const LENGTHS = [1, 20, 180, 181, 222, 223, 240, 248, 249];
 
-export const namesRun: Scenario = scripted('names', async ({ world, prng, start }) => {
+export const namesRun: Scenario = scriptedScenario('names', async ({ world, prng, start }) => {
   const retentionMs = prng.pick([0, 500, 5_000]);
   for (const id of [0, 1, 2]) world.process(hostOf(id)).disk.image.ignoresCase = prng.chance(0.5);
   const settings = { 'deleted.topic.directory.retention.ms': String(retentionMs) };
@@ -69,7 +69,7 @@ export const namesRun: Scenario = scripted('names', async ({ world, prng, start 
     topics.delete(topic);
     return world.within(
       'a topic is deleted',
-      WITHIN_MS,
+      LIVENESS_TIMEOUT_MS,
       client.admin.deleteTopic(topic, { purge: true }),
     );
   }
@@ -105,7 +105,7 @@ export const namesRun: Scenario = scripted('names', async ({ world, prng, start 
         await topic.writeSome(world.prng.split(`${round}/${step}`), 1);
     }
     await disturb();
-    await cluster.until(() => cluster.unhealthy());
+    await cluster.until(() => cluster.healthProblems());
   }
   const untidy = (): string[] =>
     cluster.replicas().flatMap((replica) => wrongDirectories(replica, [...topics.values()]));
@@ -156,7 +156,7 @@ function toOldLayout(disk: Disk, root: string): void {
     const partition = identifyPartition(disk, root, name);
     if (name === QUORUM_DIRECTORY) {
       disk.rename(`${root}/${name}`, `${root}/__cluster_metadata-0`);
-    } else if (partition !== undefined && !isOrdinaryTopic(partition.topic)) {
+    } else if (partition !== undefined && !fitsDirectoryName(partition.topic)) {
       rewrite(disk, `${root}/${name}/partition.metadata`, (text) =>
         text.replace(/\ntopic: .*\n/, ''),
       );

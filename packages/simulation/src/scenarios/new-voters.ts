@@ -5,12 +5,12 @@
  * name.
  */
 import { CheckedCluster } from '../cluster/checked-cluster.ts';
-import { check } from '../cluster/run.ts';
+import { assertInRun } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { CLUSTER_SECRET, WITHIN_MS, addressOf } from '../cluster/simulated-cluster.ts';
+import { CLUSTER_SECRET, LIVENESS_TIMEOUT_MS, addressOf } from '../cluster/simulated-cluster.ts';
 import { beginOutage, killAll } from '../faults/outages.ts';
 import type { Outage } from '../faults/outages.ts';
-import { scripted } from '../workloads/rig.ts';
+import { scriptedScenario } from '../workloads/rig.ts';
 import { TOPIC, connectClient } from '../workloads/workload.ts';
 import { WrittenTopic } from '../workloads/written-topic.ts';
 
@@ -30,7 +30,7 @@ const SETTINGS: Readonly<Record<number, Readonly<Record<string, string>>>> = {
   },
 };
 
-export const newVotersRun: Scenario = scripted('new-voters', async ({ world, prng }) => {
+export const newVotersRun: Scenario = scriptedScenario('new-voters', async ({ world, prng }) => {
   const cluster = new CheckedCluster(world, {
     brokers: 7,
     voters: FIRST,
@@ -89,7 +89,10 @@ export const newVotersRun: Scenario = scripted('new-voters', async ({ world, prn
     await underFault(heir, () => client.admin.addVoter(heir), 'DUPLICATE_VOTER');
     await underFault(old, () => client.admin.removeVoter(old), 'VOTER_NOT_FOUND');
     await world.sleep(prng.between(0, 1000));
-    check(!votersOf(cluster.controller).includes(old), `wrong-voters: node ${old} votes again`);
+    assertInRun(
+      !votersOf(cluster.controller).includes(old),
+      `wrong-voters: node ${old} votes again`,
+    );
   }
   await untilLaterVote();
 
@@ -97,7 +100,7 @@ export const newVotersRun: Scenario = scripted('new-voters', async ({ world, prn
   await killAll(cluster, FIRST, 'lose');
   await cluster.start(FIRST);
   await world.sleep(1000);
-  check(
+  assertInRun(
     cluster.monitor.quorum.latest.term === term,
     'needless-election: after removed voters restarted',
   );
@@ -108,12 +111,12 @@ export const newVotersRun: Scenario = scripted('new-voters', async ({ world, prn
   cluster.wipe(wiped);
   await cluster.start([wiped]);
   await untilLaterVote();
-  await cluster.until(() => cluster.unhealthy());
+  await cluster.until(() => cluster.healthProblems());
 
   const rest = [...LATER, BROKER];
   await killAll(cluster, cluster.ids, 'lose');
   await cluster.start(rest);
   await topic.writeSome(prng, 3);
   await topic.readAll();
-  await world.within('the client is closed', WITHIN_MS, client.close());
+  await world.within('the client is closed', LIVENESS_TIMEOUT_MS, client.close());
 });

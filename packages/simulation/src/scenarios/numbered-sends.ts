@@ -21,10 +21,10 @@ import {
 } from '@relevo/rpc/gen/client/produce';
 import type { InitProducerIdResponse, Receipt, SendRequest } from '@relevo/rpc/gen/client/produce';
 import type { Scenario } from '../cluster/run.ts';
-import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
-import { outage } from '../faults/outages.ts';
+import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
+import { runOutage } from '../faults/outages.ts';
 import { consumePlainly } from '../workloads/plain-reader.ts';
-import { scripted } from '../workloads/rig.ts';
+import { scriptedScenario } from '../workloads/rig.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
 import type { World } from '../world/world.ts';
@@ -45,16 +45,16 @@ interface Written {
   readonly receipts: readonly Receipt[];
 }
 
-export const numberedSendsRun: Scenario = scripted(
+export const numberedSendsRun: Scenario = scriptedScenario(
   'numbered-sends',
   async ({ world, prng, start }) => {
     const { cluster, client } = await start();
     const { topicId } = await client.admin.createTopic({ topic: TOPIC, partitions: PARTITIONS });
     const written: Written[] = [];
-    const bootCaller = async (name: string): Promise<Caller> => {
+    const bootCaller = async (name: string): Promise<RawProducer> => {
       const ports = await world.boot(name);
       const channels = cluster.addresses.map((address) => ports.transport.dial(address));
-      return new Caller(name, { ports, world, prng: prng.split(name), channels, written });
+      return new RawProducer(name, { ports, world, prng: prng.split(name), channels, written });
     };
     const stranger = await bootCaller('stranger');
     await forge(stranger, topicId);
@@ -68,24 +68,24 @@ export const numberedSendsRun: Scenario = scripted(
     );
     for (let round = prng.integer(1, 3); round > 0; round--) {
       await world.sleep(prng.between(50, 800));
-      await outage(
+      await runOutage(
         cluster,
         prng.pick(cluster.ids),
         prng.pick(['kill', 'powerCut', 'pause']),
         prng.between(200, 3_000),
       );
     }
-    await world.within('every call has an outcome', 2 * WITHIN_MS, all);
+    await world.within('every call has an outcome', 2 * LIVENESS_TIMEOUT_MS, all);
     world.tally.acknowledged = written.length;
     checkReceipts(
       written,
-      await world.within('everything is read', 2 * WITHIN_MS, readAll(stranger)),
+      await world.within('everything is read', 2 * LIVENESS_TIMEOUT_MS, readAll(stranger)),
     );
   },
 );
 
 /** Writes a batch with sequence 0 to every leader, under producer ids that are not assigned yet. */
-async function forge(caller: Caller, topicId: string): Promise<void> {
+async function forge(caller: RawProducer, topicId: string): Promise<void> {
   const { ports, channels, prng, world } = caller.deps;
   if (prng.chance(0.5)) {
     // Make each broker reserve a block of producer ids, to test forging ids that are reserved but
@@ -148,7 +148,7 @@ interface CallerDeps {
 }
 
 /** A producer that makes raw gRPC calls, without the SDK. */
-class Caller {
+class RawProducer {
   readonly name: string;
   readonly deps: CallerDeps;
   readonly #sequences: number[] = Array.from({ length: PARTITIONS }, () => 0);
@@ -249,7 +249,7 @@ function mayTryAgain(error: unknown): boolean {
 }
 
 /** Reads from the first broker that returns everything. */
-async function readAll({ deps: { channels, world } }: Caller): Promise<ConsumedRecord[]> {
+async function readAll({ deps: { channels, world } }: RawProducer): Promise<ConsumedRecord[]> {
   for (let attempt = 0; ; attempt++) {
     const found: ConsumedRecord[] = [];
     const request = {

@@ -5,68 +5,71 @@
  */
 import { messageOf } from '@relevo/base/errors';
 import type { Scenario } from '../cluster/run.ts';
-import { WITHIN_MS, hostOf } from '../cluster/simulated-cluster.ts';
-import { outage } from '../faults/outages.ts';
-import { scripted } from '../workloads/rig.ts';
-import type { Rig } from '../workloads/rig.ts';
+import { LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
+import { runOutage } from '../faults/outages.ts';
+import { scriptedScenario } from '../workloads/rig.ts';
+import type { ClusterFixture } from '../workloads/rig.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import { WrittenTopic } from '../workloads/written-topic.ts';
 
 /** Four brokers, of which the first three are also controllers. */
 const NODES = { brokers: 4, voters: [0, 1, 2] };
 
-export const olderDiskRun: Scenario = scripted('older-disk', async ({ world, prng, start }) => {
-  let isRefused = false;
-  const rig: Rig = await start({
-    ...NODES,
-    onEnded: (id, reason) => {
-      isRefused =
-        rig.cluster.damage.olderCopies.has(id) && messageOf(reason).includes('older copy');
-      if (!isRefused) world.fail(reason);
-    },
-  });
-  const { cluster } = rig;
-  const topic = await WrittenTopic.create(rig, {
-    topic: TOPIC,
-    partitions: 3,
-    replicationFactor: 3,
-  });
+export const olderDiskRun: Scenario = scriptedScenario(
+  'older-disk',
+  async ({ world, prng, start }) => {
+    let isRefused = false;
+    const rig: ClusterFixture = await start({
+      ...NODES,
+      onEnded: (id, reason) => {
+        isRefused =
+          rig.cluster.damage.olderCopies.has(id) && messageOf(reason).includes('older copy');
+        if (!isRefused) world.fail(reason);
+      },
+    });
+    const { cluster } = rig;
+    const topic = await WrittenTopic.create(rig, {
+      topic: TOPIC,
+      partitions: 3,
+      replicationFactor: 3,
+    });
 
-  /** Restarts a broker on an older copy of its disk. The monitor fails the run if the broker then serves. */
-  async function comeBackOlder(id: number): Promise<void> {
-    const process = cluster.process(id);
-    const older = process.disk.snapshot();
-    await outage(cluster, id, 'powerCut', 0);
-    await cluster.untilWhole();
-    await topic.writeSome(prng, prng.integer(5, 40));
-    await process.kill({ unsynced: prng.chance(0.5) ? 'lose' : 'keep' });
-    await world.sleep(prng.between(0, 3000));
-    world.note('injury', hostOf(id), 'the disk was replaced by an older copy');
-    process.disk.restore(older);
-    cluster.damage.injure(id);
-    cluster.damage.olderCopies.add(id);
-    isRefused = false;
-    cluster.boot(id);
-    await world.until('the broker is refused (L6)', () => isRefused, WITHIN_MS);
-    await process.kill({ unsynced: 'lose' });
-    cluster.wipe(id);
-    cluster.boot(id);
-  }
-
-  /** Kills a starting broker repeatedly, sometimes after it has recorded its start but before it has registered. */
-  async function interruptStarts(id: number): Promise<void> {
-    for (let left = prng.integer(1, 6); left > 0; left--) {
-      await cluster.process(id).kill({ unsynced: 'lose' });
+    /** Restarts a broker on an older copy of its disk. The monitor fails the run if the broker then serves. */
+    async function comeBackOlder(id: number): Promise<void> {
+      const process = cluster.process(id);
+      const older = process.disk.snapshot();
+      await runOutage(cluster, id, 'powerCut', 0);
+      await cluster.untilFullyHealthy();
+      await topic.writeSome(prng, prng.integer(5, 40));
+      await process.kill({ unsynced: prng.chance(0.5) ? 'lose' : 'keep' });
+      await world.sleep(prng.between(0, 3000));
+      world.note('injury', hostOf(id), 'the disk was replaced by an older copy');
+      process.disk.restore(older);
+      cluster.damage.markCorrupted(id);
+      cluster.damage.olderCopies.add(id);
+      isRefused = false;
       cluster.boot(id);
-      await world.sleep(prng.exponential(20));
+      await world.until('the broker is refused (L6)', () => isRefused, LIVENESS_TIMEOUT_MS);
+      await process.kill({ unsynced: 'lose' });
+      cluster.wipe(id);
+      cluster.boot(id);
     }
-  }
 
-  for (let round = prng.integer(1, 3); round > 0; round--) {
-    await topic.writeSome(prng, prng.integer(5, 40));
-    const victim = prng.pick([...cluster.ids, NODES.brokers - 1]);
-    await (prng.chance(0.7) ? comeBackOlder(victim) : interruptStarts(victim));
-    await cluster.untilWhole();
-  }
-  await topic.untilCopied();
-});
+    /** Kills a starting broker repeatedly, sometimes after it has recorded its start but before it has registered. */
+    async function interruptStarts(id: number): Promise<void> {
+      for (let left = prng.integer(1, 6); left > 0; left--) {
+        await cluster.process(id).kill({ unsynced: 'lose' });
+        cluster.boot(id);
+        await world.sleep(prng.exponential(20));
+      }
+    }
+
+    for (let round = prng.integer(1, 3); round > 0; round--) {
+      await topic.writeSome(prng, prng.integer(5, 40));
+      const victim = prng.pick([...cluster.ids, NODES.brokers - 1]);
+      await (prng.chance(0.7) ? comeBackOlder(victim) : interruptStarts(victim));
+      await cluster.untilFullyHealthy();
+    }
+    await topic.untilCopied();
+  },
+);

@@ -6,13 +6,13 @@
  * After a shortage, writes are acknowledged and all replicas are in sync within `RECOVERY_MS`.
  */
 import { messageOf } from '@relevo/base/errors';
-import { check } from '../cluster/run.ts';
+import { assertInRun } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
-import { beginShortage } from '../faults/descriptors.ts';
+import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
+import { beginDescriptorShortage } from '../faults/descriptors.ts';
 import { beginOutage } from '../faults/outages.ts';
-import { repeat, scripted } from '../workloads/rig.ts';
-import type { Rig } from '../workloads/rig.ts';
+import { repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
+import type { ClusterFixture } from '../workloads/rig.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import { WrittenTopic } from '../workloads/written-topic.ts';
 import type { Prng } from '../world/prng.ts';
@@ -28,70 +28,73 @@ const SMALL_SEGMENTS = { 'segment.bytes': '65536' };
 const RECORD_BYTES = 14_000;
 const TABLE = 'table';
 
-export const openFilesRun: Scenario = scripted('open-files', async ({ world, prng, start }) => {
-  const brokers = prng.pick([1, 3, 3]);
-  const snapshotEntries = prng.pick([3, 20]);
-  const rig = await start({ brokers, snapshotEntries, settings: () => SETTINGS });
-  const { cluster, client } = rig;
-  const shape = { partitions: 2, replicationFactor: brokers };
-  const topics = [
-    await WrittenTopic.create(rig, { ...shape, topic: TOPIC, config: SMALL_SEGMENTS }),
-  ];
-  const config = {
-    ...SMALL_SEGMENTS,
-    'cleanup.policy': 'compact,delete',
-    'retention.bytes': '150000',
-  };
-  await client.admin.createTopic({ ...shape, partitions: 1, topic: TABLE, config });
-  const table = client.producer({ lingerMs: 0 });
-  const value = 'x'.repeat(RECORD_BYTES);
-  const stopWatching = repeat(() => {
-    checkNoneOffline(rig);
-    return world.sleep(50);
-  });
+export const openFilesRun: Scenario = scriptedScenario(
+  'open-files',
+  async ({ world, prng, start }) => {
+    const brokers = prng.pick([1, 3, 3]);
+    const snapshotEntries = prng.pick([3, 20]);
+    const rig = await start({ brokers, snapshotEntries, settings: () => SETTINGS });
+    const { cluster, client } = rig;
+    const shape = { partitions: 2, replicationFactor: brokers };
+    const topics = [
+      await WrittenTopic.create(rig, { ...shape, topic: TOPIC, config: SMALL_SEGMENTS }),
+    ];
+    const config = {
+      ...SMALL_SEGMENTS,
+      'cleanup.policy': 'compact,delete',
+      'retention.bytes': '150000',
+    };
+    await client.admin.createTopic({ ...shape, partitions: 1, topic: TABLE, config });
+    const table = client.producer({ lingerMs: 0 });
+    const value = 'x'.repeat(RECORD_BYTES);
+    const stopWatching = repeatUntilStopped(() => {
+      checkNoneOffline(rig);
+      return world.sleep(50);
+    });
 
-  for (let round = prng.integer(1, 2); round > 0; round--) {
-    const stopWriting = repeat(async () => {
-      await Promise.all([
-        prng.pick(topics).writeSome(prng, 1, RECORD_BYTES),
-        table.send({ topic: TABLE, key: `key-${prng.integer(0, 3)}`, value }),
-      ]);
-      await world.sleep(prng.between(20, 150));
-    });
-    await world.sleep(prng.between(0, 1_500));
-    const end = await beginShortages(rig, prng);
-    const create = (): Promise<WrittenTopic> =>
-      WrittenTopic.create(rig, { ...shape, topic: `new-${round}` });
-    const created = create().catch(async (error: unknown) => {
-      // A broker that was just restarted does not count yet.
-      if (!messageOf(error).includes('live brokers')) throw error;
-      await cluster.until(() => cluster.unhealthy());
-      return create();
-    });
-    const written = created.then(async (topic) => {
-      topics.push(topic);
-      await topic.write(0, prng.pick([0, 300_000]));
-    });
-    await world.sleep(prng.pick([300, 2_000, 7_000]));
-    end();
-    const untilMs = world.nowMs + RECOVERY_MS;
-    await world.within('writes go on', RECOVERY_MS, Promise.all([stopWriting(), written]));
-    await cluster.until(() => cluster.unhealthy(), untilMs - world.nowMs);
-  }
+    for (let round = prng.integer(1, 2); round > 0; round--) {
+      const stopWriting = repeatUntilStopped(async () => {
+        await Promise.all([
+          prng.pick(topics).writeSome(prng, 1, RECORD_BYTES),
+          table.send({ topic: TABLE, key: `key-${prng.integer(0, 3)}`, value }),
+        ]);
+        await world.sleep(prng.between(20, 150));
+      });
+      await world.sleep(prng.between(0, 1_500));
+      const end = await beginShortages(rig, prng);
+      const create = (): Promise<WrittenTopic> =>
+        WrittenTopic.create(rig, { ...shape, topic: `new-${round}` });
+      const created = create().catch(async (error: unknown) => {
+        // A broker that was just restarted does not count yet.
+        if (!messageOf(error).includes('live brokers')) throw error;
+        await cluster.until(() => cluster.healthProblems());
+        return create();
+      });
+      const written = created.then(async (topic) => {
+        topics.push(topic);
+        await topic.write(0, prng.pick([0, 300_000]));
+      });
+      await world.sleep(prng.pick([300, 2_000, 7_000]));
+      end();
+      const untilMs = world.nowMs + RECOVERY_MS;
+      await world.within('writes go on', RECOVERY_MS, Promise.all([stopWriting(), written]));
+      await cluster.until(() => cluster.healthProblems(), untilMs - world.nowMs);
+    }
 
-  // A restart shows what the shortage has left on the disks.
-  const restart = await beginOutage(cluster, prng.pick(cluster.ids), prng.pick(['stop', 'kill']));
-  restart();
-  await cluster.until(() => cluster.unhealthy());
-  for (const topic of topics) {
-    await topic.untilCopied();
-    await topic.readAll();
-  }
-  await world.within('the watch ends', WITHIN_MS, stopWatching());
-});
+    // A restart shows what the shortage has left on the disks.
+    const restart = await beginOutage(cluster, prng.pick(cluster.ids), prng.pick(['stop', 'kill']));
+    restart();
+    await cluster.until(() => cluster.healthProblems());
+    for (const topic of topics) {
+      await topic.untilCopied();
+      await topic.readAll();
+    }
+    await world.within('the watch ends', LIVENESS_TIMEOUT_MS, stopWatching());
+  },
+);
 
 /** Lets some nodes run out of descriptors. One of them may have just been killed and started. */
-async function beginShortages({ world, cluster }: Rig, prng: Prng): Promise<() => void> {
+async function beginShortages({ world, cluster }: ClusterFixture, prng: Prng): Promise<() => void> {
   const first = prng.pick(cluster.ids);
   if (prng.chance(0.4)) {
     const restart = await beginOutage(cluster, first, 'kill');
@@ -100,16 +103,16 @@ async function beginShortages({ world, cluster }: Rig, prng: Prng): Promise<() =
     await world.sleep(prng.exponential(10));
   }
   const victims = prng.chance(0.5) ? cluster.ids : [first];
-  const ends = victims.map((id) => beginShortage(cluster, id, prng));
+  const ends = victims.map((id) => beginDescriptorShortage(cluster, id, prng));
   return () => {
     world.note('undo', 'all', 'opens work again');
     for (const end of ends) end();
   };
 }
 
-function checkNoneOffline({ cluster }: Rig): void {
+function checkNoneOffline({ cluster }: ClusterFixture): void {
   for (const id of cluster.ids) {
     const warnings = cluster.process(id).alive ? (cluster.node(id)?.warnings() ?? []) : [];
-    check(warnings.length === 0, `failed-open: on node ${id}, ${warnings.join('; ')}`);
+    assertInRun(warnings.length === 0, `failed-open: on node ${id}, ${warnings.join('; ')}`);
   }
 }

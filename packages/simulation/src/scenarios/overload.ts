@@ -3,14 +3,14 @@
  * seconds, and runs only briefly in between. Records must keep reaching a consumer. The checks of
  * `failover` apply too.
  */
-import { check } from '../cluster/run.ts';
+import { assertInRun } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import type { Rig } from '../workloads/rig.ts';
+import type { ClusterFixture } from '../workloads/rig.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import { Prng } from '../world/prng.ts';
 import type { SimulatedProcess } from '../world/simulated-process.ts';
 import type { World } from '../world/world.ts';
-import { drawPlan } from './failover-plan.ts';
+import { drawFailoverPlan } from './failover-plan.ts';
 import { failoverRun } from './failover.ts';
 
 const OVERLOAD_MS = 120_000;
@@ -19,7 +19,7 @@ const PARTITIONS = 3;
 const GAP_STALLS_MAX = 10;
 
 export const overloadRun: Scenario = (seed, options) => {
-  const drawn = drawPlan(new Prng(seed).split('plan'));
+  const drawn = drawFailoverPlan(new Prng(seed).split('plan'));
   const load = { partitions: PARTITIONS, producers: 1, sendEveryMs: 20, valueBytesMax: 20 };
   return failoverRun(seed, {
     ...options,
@@ -28,7 +28,7 @@ export const overloadRun: Scenario = (seed, options) => {
       const stallMaxMs = rig.world.prng.split('overload').pick([1_000, 2_000, 3_000]);
       const gapMs = await longestGapMs(rig, stallMaxMs);
       rig.world.count('longest time without a record, ms', gapMs);
-      check(
+      assertInRun(
         gapMs <= GAP_STALLS_MAX * stallMaxMs,
         `a partition delivered no record for ${gapMs} ms`,
       );
@@ -53,7 +53,7 @@ export async function stallRepeatedly(
 }
 
 /** Makes a process wait up to `waitMaxMs` for the CPU before nearly every step, until `forMs` have passed. */
-export async function starve(
+export async function starveOfCpu(
   world: World,
   process: SimulatedProcess,
   { forMs, waitMaxMs }: { readonly forMs: number; readonly waitMaxMs: number },
@@ -68,7 +68,10 @@ export async function starve(
   }
 }
 
-async function longestGapMs({ world, cluster, client }: Rig, stallMaxMs: number): Promise<number> {
+async function longestGapMs(
+  { world, cluster, client }: ClusterFixture,
+  stallMaxMs: number,
+): Promise<number> {
   const lastMs = Array.from({ length: PARTITIONS }, () => world.nowMs);
   let gapMs = 0;
   const measure = (): void => void (gapMs = Math.max(gapMs, world.nowMs - Math.min(...lastMs)));

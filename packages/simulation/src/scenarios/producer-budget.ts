@@ -7,7 +7,7 @@ import { brokerId, producerEpoch, producerId, uuid } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
 import { SILENT_LOGGER } from '@relevo/base/ports';
 import { StateBudgets } from '@relevo/base/state-budgets';
-import { isLastingId, markedId } from '@relevo/domain/lasting-ids';
+import { isLastingProducerId, withLastingMark } from '@relevo/domain/lasting-ids';
 import { LogDirectory } from '@relevo/log/directory/log-directory';
 import { DEFAULT_LOG_CONFIG } from '@relevo/log/files/log-config';
 import type { PartitionLog } from '@relevo/log/partition/partition-log';
@@ -68,7 +68,7 @@ interface Life {
 }
 
 const isKept = ({ header }: Written): boolean =>
-  header.isTransactional || isLastingId(header.producerId);
+  header.isTransactional || isLastingProducerId(header.producerId);
 
 class BudgetRun {
   readonly transcript: string[] = [];
@@ -184,14 +184,15 @@ class BudgetRun {
     builder.append(null, 'x', NO_HEADERS, prng.pick([0, 2e12]));
     const numbers = {
       producerId:
-        last?.producerId ?? producerId(markedId(++this.#serial * 256, keeps && !isTransactional)),
+        last?.producerId ??
+        producerId(withLastingMark(++this.#serial * 256, keeps && !isTransactional)),
       producerEpoch: producerEpoch(0),
       baseSequence: (last?.lastSequence ?? -1) + 1,
     };
     const place = { baseOffset: log.logEndOffset, leaderEpoch: 0 as LeaderEpoch };
     const batch = builder.build({ ...numbers, ...place, isTransactional }, crc32c);
     const header = readBatchHeader(batch);
-    if (role === 'lead' && log.producers.refusal(header) !== undefined) {
+    if (role === 'lead' && log.producers.whyNoRoom(header) !== undefined) {
       assert(last === undefined, 'I4: a known producer never waits');
       this.refusals++;
       return;
@@ -215,7 +216,7 @@ class BudgetRun {
         assert(!header.isTransactional, 'I4: an open transaction is forgotten');
         assert(!isKept(one), 'I4: a lasting producer is forgotten');
         const isSafe =
-          this.nowMs - atMs >= MIN_AGE_MS || log.producers.refusal(header) !== undefined;
+          this.nowMs - atMs >= MIN_AGE_MS || log.producers.whyNoRoom(header) !== undefined;
         assert(isSafe, `I4: a repeat of ${partition}@${header.baseOffset} would be written twice`);
       }
     }

@@ -4,22 +4,22 @@
  * Two workers must never run one key at once (`../checkers/key-holders.ts`).
  */
 import { defined } from '@relevo/base/assert';
-import { KeyHolders } from '../checkers/key-holders.ts';
+import { KeyExclusionChecker } from '../checkers/key-holders.ts';
 import { ProgressChecker, RECOVERY_MS } from '../checkers/progress-checker.ts';
-import { report } from '../cluster/run.ts';
+import { failOnAnomalies } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { CLUSTER_SECRET, WITHIN_MS, addressOf } from '../cluster/simulated-cluster.ts';
+import { CLUSTER_SECRET, LIVENESS_TIMEOUT_MS, addressOf } from '../cluster/simulated-cluster.ts';
 import { Applications, PARTITIONS, READERS } from '../workloads/progress/applications.ts';
 import type { ReaderName } from '../workloads/progress/applications.ts';
 import * as clients from '../workloads/progress/client-episodes.ts';
 import * as brokers from '../workloads/progress/cluster-episodes.ts';
-import type { Episode, Roles } from '../workloads/progress/episode.ts';
-import { repeat, scripted } from '../workloads/rig.ts';
-import type { Rig } from '../workloads/rig.ts';
+import type { FaultEpisode, BrokerRoles } from '../workloads/progress/episode.ts';
+import { repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
+import type { ClusterFixture } from '../workloads/rig.ts';
 import type { Prng } from '../world/prng.ts';
 
 interface Profile {
-  readonly episode: Episode;
+  readonly episode: FaultEpisode;
   /** The reader that the episode needs. Each other one runs in some seeds. */
   readonly needs?: ReaderName;
 }
@@ -51,7 +51,7 @@ const SMALL_BUFFER_BYTES = 256 * 1024;
 const LOOK_MS = 250;
 
 export const progressRun: Scenario = (seed, options = {}) =>
-  scripted('progress', async ({ world, prng, start }) => {
+  scriptedScenario('progress', async ({ world, prng, start }) => {
     const drawn = prng.pick(Object.keys(PROGRESS_PROFILES));
     const name = options.profile ?? drawn;
     const { episode, needs } = defined(PROGRESS_PROFILES[name], `the profile ${name}`);
@@ -59,16 +59,16 @@ export const progressRun: Scenario = (seed, options = {}) =>
     world.count(`progress: ${name}`);
     const hasOwnController = name === 'no-controller';
     const rig = await start({
-      ...(hasOwnController && { brokers: BROKERS.length + 1, voters: [brokers.CONTROLLER] }),
+      ...(hasOwnController && { brokers: BROKERS.length + 1, voters: [brokers.CONTROLLER_ID] }),
       secrets: () => [CLUSTER_SECRET],
       settings: (id) =>
-        id === brokers.CONTROLLER ? { ...SETTINGS, 'process.roles': 'controller' } : SETTINGS,
+        id === brokers.CONTROLLER_ID ? { ...SETTINGS, 'process.roles': 'controller' } : SETTINGS,
     });
     const roles = await createTopics(rig, prng);
 
     const nowMs = (): number => world.nowMs;
     const progress = new ProgressChecker(nowMs, (what) => world.count(what));
-    const keys = new KeyHolders(nowMs);
+    const keys = new KeyExclusionChecker(nowMs);
     // It takes a second of real time to fill the default producers' buffer, so most seeds use a small one.
     const isSmall = name === 'full-buffer' && prng.chance(0.8);
     const sure = needs ?? prng.pick(READERS);
@@ -82,14 +82,14 @@ export const progressRun: Scenario = (seed, options = {}) =>
     );
     const untilWell = async (): Promise<void> => {
       const sinceMs = world.nowMs + 1_000;
-      const isWell = (): boolean => world.nowMs > sinceMs && progress.isWellSince(sinceMs);
+      const isWell = (): boolean => world.nowMs > sinceMs && progress.isHealthySince(sinceMs);
       await rig.cluster.until(() => (isWell() ? [] : ['C4: not all is well']), 2 * RECOVERY_MS);
     };
     await applications.start(rig.client);
     await untilWell();
 
-    const stopChecking = repeat(() => {
-      report([...keys.check(), ...progress.check()]);
+    const stopChecking = repeatUntilStopped(() => {
+      failOnAnomalies([...keys.check(), ...progress.check()]);
       return world.sleep(LOOK_MS);
     });
     await world.sleep(prng.between(0, 2_000));
@@ -97,14 +97,14 @@ export const progressRun: Scenario = (seed, options = {}) =>
     await episode({ ...rig, ...roles, prng, progress, keys, applications, bufferBytes });
     world.note('phase', 'scenario', 'healed');
     await untilWell();
-    await rig.cluster.until(() => rig.cluster.unhealthy());
+    await rig.cluster.until(() => rig.cluster.healthProblems());
     await untilWell();
-    await world.within('the checks end', WITHIN_MS, stopChecking());
+    await world.within('the checks end', LIVENESS_TIMEOUT_MS, stopChecking());
     await Promise.all(applications.services.map((service) => service.kill()));
   })(seed, options);
 
 /** Creates the topics, all with the same leader. */
-async function createTopics({ client }: Rig, prng: Prng): Promise<Roles> {
+async function createTopics({ client }: ClusterFixture, prng: Prng): Promise<BrokerRoles> {
   const leader = prng.pick(BROKERS);
   const successor = prng.pick(BROKERS.filter((id) => id !== leader));
   const third = prng.pick(BROKERS.filter((id) => id !== leader && id !== successor));

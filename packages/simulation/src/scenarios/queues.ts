@@ -4,19 +4,19 @@
  */
 import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import type { Scenario } from '../cluster/run.ts';
-import type { Triggers } from '../faults/aimed-faults.ts';
+import type { BatchTriggers } from '../faults/aimed-faults.ts';
 import { proxySettings } from '../workloads/kafka/kafka-clients.ts';
-import { DEAD_LETTERS, JOBS } from '../workloads/queues/queue-stage.ts';
+import { DEAD_LETTER_TOPIC, JOBS_TOPIC } from '../workloads/queues/queue-stage.ts';
 import { QUEUE_SETTINGS, QueueWorkload } from '../workloads/queues/queue-workload.ts';
-import { bootCluster, staged } from './staged.ts';
+import { bootCluster, scenarioInWorld } from './staged.ts';
 
-const TRIGGERS: Triggers = {
-  'jobs are written': ({ partition }) => partition.startsWith(JOBS),
+const TRIGGERS: BatchTriggers = {
+  'jobs are written': ({ partition }) => partition.startsWith(JOBS_TOPIC),
   'the state of the queue is written': ({ partition }) => partition.startsWith(SHARE_STATE_TOPIC),
-  'a dead letter is written': ({ partition }) => partition.startsWith(DEAD_LETTERS),
+  'a dead letter is written': ({ partition }) => partition.startsWith(DEAD_LETTER_TOPIC),
 };
 
-export const queuesRun: Scenario = staged(async (world) => {
+export const queuesRun: Scenario = scenarioInWorld(async (world) => {
   const prng = world.prng.split('queues');
   const [hasProxies, hasRetention] = [prng.chance(0.2), prng.chance(0.3)];
   const cluster = bootCluster(world, (id) => ({
@@ -32,14 +32,14 @@ export const queuesRun: Scenario = staged(async (world) => {
   if (hasProxies) stage.count('kafka.proxy');
   /** The leader of partition 0 of the job topic, or undefined while the cluster is unhealthy. */
   const healthyLeader = (): number | undefined =>
-    cluster.unhealthy().length > 0 ? undefined : cluster.leaderOf(`${JOBS}-0`)?.broker;
+    cluster.healthProblems().length > 0 ? undefined : cluster.leaderOf(`${JOBS_TOPIC}-0`)?.broker;
 
   function hurtBroker(writer: number, leader: number): Promise<void> {
     if (prng.chance(0.15)) return faults.hideElection(leader, healthyLeader);
     const coordinator = cluster.leaderOf(`${SHARE_STATE_TOPIC}-0`)?.broker ?? leader;
     if (coordinator !== leader && prng.chance(0.3))
       return faults.delayRequests(leader, coordinator);
-    return faults.hurtBroker(prng.pick([writer, leader]));
+    return faults.injectBrokerFault(prng.pick([writer, leader]));
   }
 
   await workload.untilHealthy();
@@ -47,13 +47,13 @@ export const queuesRun: Scenario = staged(async (world) => {
   await world.sleep(prng.between(500, 1_500));
   stage.phase = 'faults';
   for (let round = prng.integer(1, 2); round > 0; round--) {
-    const writer = await faults.aim(TRIGGERS);
+    const writer = await faults.waitForTrigger(TRIGGERS);
     // Faults may hit the broker that wrote the awaited batch (`writer`), or the leader of the job
     // topic.
     const leader = healthyLeader() ?? writer;
     const running = [...workload.clients]
       .filter(() => prng.chance(0.25))
-      .map(([name, boot]) => faults.hurtClient(name, boot));
+      .map(([name, boot]) => faults.injectClientFault(name, boot));
     const { clockJumpMs } = stage.rules;
     if (clockJumpMs > 0) running.push(faults.jumpClock(prng.pick(cluster.ids), clockJumpMs));
     await Promise.all([...running, hurtBroker(writer, leader)]);

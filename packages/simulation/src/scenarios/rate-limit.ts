@@ -6,27 +6,33 @@
 import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import { PermitsService, takePermitsRequest } from '@relevo/rpc/gen/cluster/permits';
 import type { CheckedCluster } from '../cluster/checked-cluster.ts';
-import { report } from '../cluster/run.ts';
+import { failOnAnomalies } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { WITHIN_MS, hostOf } from '../cluster/simulated-cluster.ts';
-import { Faults } from '../faults/aimed-faults.ts';
+import { LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
+import { TargetedFaults } from '../faults/aimed-faults.ts';
 import { workWithKafka } from '../workloads/queues/kafka-worker.ts';
 import { recordLeader } from '../workloads/queues/leader-recorder.ts';
 import type { LeaderEvent } from '../workloads/queues/queue-history.ts';
-import { JOBS, QUEUE } from '../workloads/queues/queue-stage.ts';
-import type { QueueActor, QueueStage } from '../workloads/queues/queue-stage.ts';
+import { JOBS_TOPIC, QUEUE_NAME } from '../workloads/queues/queue-stage.ts';
+import type { QueueActor, QueueContext } from '../workloads/queues/queue-stage.ts';
 import { QUEUE_SETTINGS } from '../workloads/queues/queue-workload.ts';
 import { workOnRelay } from '../workloads/queues/relay-worker.ts';
-import { bootActor, connectSdk, pause, stageOf, untilDone } from '../workloads/stage.ts';
+import {
+  bootActor,
+  connectSdk,
+  pause,
+  createWorkloadContext,
+  untilDone,
+} from '../workloads/stage.ts';
 import { connectClient } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
-import { bootCluster, staged } from './staged.ts';
+import { bootCluster, scenarioInWorld } from './staged.ts';
 
 /** The stated burst is one job plus the jobs of this time: when leaders send them, and when handlers start. */
 const [SENT_BURST_MS, STARTED_BURST_MS] = [800, 1_000];
 const HOUR_MS = 3_600_000;
 
-export const rateLimitRun: Scenario = staged(async (world) => {
+export const rateLimitRun: Scenario = scenarioInWorld(async (world) => {
   const prng = world.prng.split('rate limit');
   const gapMs = prng.pick([50, 250, 1_000, 3_000]);
   const cluster = bootCluster(world, () => ({
@@ -34,9 +40,9 @@ export const rateLimitRun: Scenario = staged(async (world) => {
     'log.roll.ms': String(24 * HOUR_MS),
   }));
   const isOrdered = prng.chance(0.5);
-  const stage: QueueStage = {
-    ...stageOf(world, cluster.addresses),
-    topics: [JOBS, 'jobs_other'],
+  const stage: QueueContext = {
+    ...createWorkloadContext(world, cluster.addresses),
+    topics: [JOBS_TOPIC, 'jobs_other'],
     rules: { attempts: 5, lockMs: 1_000, locksMax: 2_000, backoffMs: 0, isOrdered, clockJumpMs: 0 },
     history: {
       sent: [],
@@ -55,7 +61,8 @@ export const rateLimitRun: Scenario = staged(async (world) => {
     ...excess('sent', sentMs(stage), gapMs, SENT_BURST_MS),
     ...(hasOnlyKills ? excess('started', startedMs, gapMs, STARTED_BURST_MS) : []),
   ];
-  const untilHealthy = (): Promise<void> => untilDone(stage, 200, () => cluster.unhealthy(), check);
+  const untilHealthy = (): Promise<void> =>
+    untilDone(stage, 200, () => cluster.healthProblems(), check);
   await untilHealthy();
   await createBacklog(stage, gapMs);
   for (const id of cluster.ids)
@@ -66,21 +73,21 @@ export const rateLimitRun: Scenario = staged(async (world) => {
   if (prng.chance(0.3)) bootSdk('other');
   else bootActor({ stage, name: 'other', prng }, prng.pick([workWithKafka, workOnRelay]));
 
-  const faults = new Faults(cluster);
+  const faults = new TargetedFaults(cluster);
   for (let round = prng.integer(1, 2); round > 0; round--) {
     await world.sleep(prng.between(300, 1_200));
-    const coordinator = await faults.aim({
+    const coordinator = await faults.waitForTrigger({
       'the state of the queue is written': ({ partition }) =>
         partition.startsWith(SHARE_STATE_TOPIC),
     });
     const victim = prng.chance(0.6) ? coordinator : prng.pick(cluster.ids);
     const hurt = (): Promise<void> =>
-      prng.chance(0.2) ? depose(cluster, `prober-${round}`) : faults.hurtBroker(victim);
+      prng.chance(0.2) ? depose(cluster, `prober-${round}`) : faults.injectBrokerFault(victim);
     await Promise.all([
       hasOnlyKills ? kill(cluster, victim, prng) : hurt(),
       faults.jumpClock(prng.pick(cluster.ids), HOUR_MS),
       ...(!hasOnlyKills && prng.chance(0.3)
-        ? [faults.hurtClient('sdk', () => bootSdk('sdk'))]
+        ? [faults.injectClientFault('sdk', () => bootSdk('sdk'))]
         : []),
     ]);
     await untilHealthy();
@@ -101,12 +108,12 @@ export const rateLimitRun: Scenario = staged(async (world) => {
     );
   };
   await untilDone(stage, 200, () => (isAtRate() ? [] : ['the queue stays below its rate']), check);
-  report(check());
+  failOnAnomalies(check());
   world.tally.acknowledged += sentMs(stage).length;
 });
 
 async function createBacklog(
-  { world, brokers, topics, rules }: QueueStage,
+  { world, brokers, topics, rules }: QueueContext,
   gapMs: number,
 ): Promise<void> {
   const client = await connectClient(world, 'founder', brokers);
@@ -122,20 +129,22 @@ async function createBacklog(
     'share.rate.limit.max': 10,
     'share.rate.limit.per.ms': 10 * gapMs,
   };
-  await client.admin.queues.alter({ group: QUEUE, set });
+  await client.admin.queues.alter({ group: QUEUE_NAME, set });
   await client.close();
 }
 
 async function work(actor: QueueActor, startedMs: number[]): Promise<void> {
   const { prng, stage } = actor;
   const client = await connectSdk(actor);
-  await client.queue({ group: QUEUE, topics: stage.topics, prioritized: prng.chance(0.5) }).run({
-    concurrency: prng.pick([1, 4, 50]),
-    handler: async () => {
-      startedMs.push(stage.world.nowMs);
-      if (stage.phase !== 'ending') await pause(actor, prng.pick([0, 0, 0, 10, 400]));
-    },
-  });
+  await client
+    .queue({ group: QUEUE_NAME, topics: stage.topics, prioritized: prng.chance(0.5) })
+    .run({
+      concurrency: prng.pick([1, 4, 50]),
+      handler: async () => {
+        startedMs.push(stage.world.nowMs);
+        if (stage.phase !== 'ending') await pause(actor, prng.pick([0, 0, 0, 10, 400]));
+      },
+    });
 }
 
 async function kill(cluster: CheckedCluster, id: number, prng: Prng): Promise<void> {
@@ -149,19 +158,23 @@ async function kill(cluster: CheckedCluster, id: number, prng: Prng): Promise<vo
 async function depose(cluster: CheckedCluster, prober: string): Promise<void> {
   const { world } = cluster;
   const coordinator = (): number => cluster.partitions(SHARE_STATE_TOPIC)[0]?.leader ?? -1;
-  await world.until('the queue has a coordinator', () => coordinator() >= 0, WITHIN_MS);
+  await world.until('the queue has a coordinator', () => coordinator() >= 0, LIVENESS_TIMEOUT_MS);
   const old = coordinator();
   world.count('fault of a broker: deposed coordinator');
   const undo = world.cut(hostOf(old), cluster.hosts);
-  await world.until('the coordinator is replaced', () => coordinator() !== old, WITHIN_MS);
+  await world.until(
+    'the coordinator is replaced',
+    () => coordinator() !== old,
+    LIVENESS_TIMEOUT_MS,
+  );
   await world.sleep(cluster.config(old)['broker.session.timeout.ms'] / 3);
   const channel = (await world.boot(prober)).transport.dial(cluster.addressOf(old));
-  const poll = takePermitsRequest({ group: QUEUE, broker: old });
+  const poll = takePermitsRequest({ group: QUEUE_NAME, broker: old });
   const [{ status }] = await Promise.allSettled([
     channel.call(PermitsService.takePermits, poll, { deadlineMs: 200 }),
   ]);
   if (status === 'fulfilled')
-    report([`S5: broker ${old} serves permits after its lease has ended`]);
+    failOnAnomalies([`S5: broker ${old} serves permits after its lease has ended`]);
   channel.close();
   undo();
 }
@@ -179,7 +192,7 @@ async function stallWrites(cluster: CheckedCluster): Promise<void> {
 }
 
 /** When leaders have sent jobs, except for the jobs that workers have given back unstarted. */
-function sentMs({ history }: QueueStage): number[] {
+function sentMs({ history }: QueueContext): number[] {
   const sent: (LeaderEvent & { readonly job: string })[] = [];
   for (const event of history.atLeaders) {
     if (event.action === 'deliver' && !event.isClaim) sent.push(event);

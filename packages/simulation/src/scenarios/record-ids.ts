@@ -12,10 +12,10 @@ import { defined } from '@relevo/base/assert';
 import { RelevoError } from '@relevo/client';
 import type { Receipt } from '@relevo/client';
 import type { Scenario } from '../cluster/run.ts';
-import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
-import { outage } from '../faults/outages.ts';
-import { scripted } from '../workloads/rig.ts';
-import type { Rig } from '../workloads/rig.ts';
+import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
+import { runOutage } from '../faults/outages.ts';
+import { scriptedScenario } from '../workloads/rig.ts';
+import type { ClusterFixture } from '../workloads/rig.ts';
 import { TOPIC, connectClient } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
 
@@ -38,7 +38,7 @@ interface Sent {
   readonly receipt: Receipt;
 }
 
-export const recordIdsRun: Scenario = scripted(
+export const recordIdsRun: Scenario = scriptedScenario(
   'record-ids',
   async ({ world, prng, start }) => {
     const rig = await start();
@@ -80,9 +80,13 @@ export const recordIdsRun: Scenario = scripted(
         boot(name);
       }
       const kind = prng.pick(['kill', 'powerCut', 'pause'] as const);
-      await outage(cluster, prng.pick(cluster.ids), kind, prng.between(400, 2_000));
+      await runOutage(cluster, prng.pick(cluster.ids), kind, prng.between(400, 2_000));
     }
-    await world.within('every send succeeds', 2 * WITHIN_MS, Promise.all(running.values()));
+    await world.within(
+      'every send succeeds',
+      2 * LIVENESS_TIMEOUT_MS,
+      Promise.all(running.values()),
+    );
     const other = { topic: TOPIC, id: 'first', value: 'other' };
     const refusal = await client
       .producer()
@@ -91,14 +95,17 @@ export const recordIdsRun: Scenario = scripted(
     if (!(refusal instanceof RelevoError && refusal.code === 'DUPLICATE_RESOURCE'))
       throw new Error('another value for a used id was not refused (H1)');
     world.tally.acknowledged = lives.flat().length;
-    checkReceipts(lives, await world.within('everything is read', WITHIN_MS, readPlaces(rig)));
+    checkReceipts(
+      lives,
+      await world.within('everything is read', LIVENESS_TIMEOUT_MS, readPlaces(rig)),
+    );
     lives.forEach(checkOrder);
   },
   { wallOffsetMaxMs: 600_000 },
 );
 
 async function sendAll(
-  { world, cluster }: Rig,
+  { world, cluster }: ClusterFixture,
   name: string,
   prng: Prng,
   {
@@ -141,7 +148,7 @@ const placeOf = (at: Pick<Receipt, 'partition' | 'offset' | 'timestamp'>): strin
   `${at.partition}@${at.offset} of ${at.timestamp}`;
 
 /** Returns where the topic has each value. */
-async function readPlaces({ client }: Rig): Promise<Map<string, string>> {
+async function readPlaces({ client }: ClusterFixture): Promise<Map<string, string>> {
   const ends = await client.admin.listOffsets({ topic: TOPIC });
   const partitions = ends.map(({ partition, offset }) => ({
     topic: TOPIC,

@@ -6,15 +6,15 @@
 import { defined } from '@relevo/base/assert';
 import { HeartbeatApi } from '@relevo/kafka-protocol/gen/apis';
 import { heartbeatRequest } from '@relevo/kafka-protocol/gen/heartbeat-request';
-import { check } from '../cluster/run.ts';
+import { assertInRun } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { WITHIN_MS, addressOf, hostOf } from '../cluster/simulated-cluster.ts';
+import { LIVENESS_TIMEOUT_MS, addressOf, hostOf } from '../cluster/simulated-cluster.ts';
 import { beginOutage } from '../faults/outages.ts';
 import { KAFKA_SETTINGS, KafkaClients } from '../workloads/kafka/kafka-clients.ts';
 import { KafkaGroup } from '../workloads/kafka/kafka-group.ts';
 import { probeLeases } from '../workloads/lease-probes.ts';
-import { scripted } from '../workloads/rig.ts';
-import type { Rig } from '../workloads/rig.ts';
+import { scriptedScenario } from '../workloads/rig.ts';
+import type { ClusterFixture } from '../workloads/rig.ts';
 import { TOPIC, connectClient } from '../workloads/workload.ts';
 import { WrittenTopic } from '../workloads/written-topic.ts';
 
@@ -24,7 +24,7 @@ const WAIT_MS = 3_500;
 const OFFSETS = '__consumer_offsets';
 const UNCLEAN = { 'unclean.leader.election.enable': true };
 
-export const REPLACEMENTS: Readonly<Record<string, (rig: Rig) => Promise<void>>> = {
+export const REPLACEMENTS: Readonly<Record<string, (rig: ClusterFixture) => Promise<void>>> = {
   'followers-move-on': (rig) => replaceAfterOutage(rig, [CONTROLLER]),
   'followers-fall-silent': (rig) => replaceAfterOutage(rig, rig.cluster.ids),
   'one-follower-stays': async (rig) => {
@@ -69,7 +69,7 @@ export const REPLACEMENTS: Readonly<Record<string, (rig: Rig) => Promise<void>>>
 };
 
 export const replacedLeadersRun: Scenario = (seed, options) =>
-  scripted('replaced-leaders', async ({ world, prng, start }) => {
+  scriptedScenario('replaced-leaders', async ({ world, prng, start }) => {
     const name = options?.profile ?? prng.pick(Object.keys(REPLACEMENTS));
     const rig = await start({
       brokers: 4,
@@ -84,15 +84,15 @@ export const replacedLeadersRun: Scenario = (seed, options) =>
     const stop = probeLeases(rig.cluster);
     await defined(REPLACEMENTS[name], `the profile ${name}`)(rig);
     const isProbed = (): boolean => 'checked: replaced leaders' in world.coverage;
-    await world.until('a leader is replaced', isProbed, WITHIN_MS);
+    await world.until('a leader is replaced', isProbed, LIVENESS_TIMEOUT_MS);
     await world.sleep(WAIT_MS);
     await stop();
     world.network.heal();
-    await rig.cluster.until(() => rig.cluster.unhealthy());
+    await rig.cluster.until(() => rig.cluster.healthProblems());
   })(seed, options);
 
 async function createTopic(
-  rig: Rig,
+  rig: ClusterFixture,
   config: Readonly<Record<string, number | boolean>> = {},
   replicas: readonly number[] = [LEADER, FOLLOWER, SUCCESSOR],
 ): Promise<WrittenTopic> {
@@ -101,25 +101,28 @@ async function createTopic(
   return topic;
 }
 
-const isInSync = ({ cluster }: Rig, id: number): boolean =>
+const isInSync = ({ cluster }: ClusterFixture, id: number): boolean =>
   cluster.partitions(TOPIC)[0]?.isr.some((member) => member === id) === true;
 
 /** Cuts the leader and its follower off from `others`. */
-function split({ world }: Rig, others: readonly number[] = [SUCCESSOR, CONTROLLER]): void {
+function split(
+  { world }: ClusterFixture,
+  others: readonly number[] = [SUCCESSOR, CONTROLLER],
+): void {
   world.network.partition([LEADER, FOLLOWER].map(hostOf), others.map(hostOf));
 }
 
 /** Isolates the future leader until it has left the ISR, and the current leader knows that. */
-async function dropSuccessor(rig: Rig): Promise<void> {
+async function dropSuccessor(rig: ClusterFixture): Promise<void> {
   const end = await beginOutage(rig.cluster, SUCCESSOR, 'isolate', []);
   const isKnown = (): boolean =>
     !isInSync(rig, SUCCESSOR) && rig.cluster.monitor.images.isCurrent(LEADER);
-  await rig.world.until('a replica is out of sync', isKnown, WITHIN_MS);
+  await rig.world.until('a replica is out of sync', isKnown, LIVENESS_TIMEOUT_MS);
   end();
 }
 
 /** An operator allows an unclean election, of which the leader does not hear. */
-async function forceElection({ world }: Rig): Promise<void> {
+async function forceElection({ world }: ClusterFixture): Promise<void> {
   await world.sleep(WAIT_MS);
   const { admin } = await connectClient(world, 'operator', [addressOf(SUCCESSOR)]);
   await admin.alterTopicConfig({ topic: TOPIC, set: UNCLEAN });
@@ -129,7 +132,7 @@ async function forceElection({ world }: Rig): Promise<void> {
  * Checks that a leader keeps serving while the controller is down. Then it cuts the leader off from
  * the nodes `others` and restarts the controller, which elects a new leader.
  */
-async function replaceAfterOutage(rig: Rig, others: readonly number[]): Promise<void> {
+async function replaceAfterOutage(rig: ClusterFixture, others: readonly number[]): Promise<void> {
   const { world, cluster, client } = rig;
   const topic = await createTopic(rig);
   const restart = await beginOutage(cluster, CONTROLLER, 'kill');
@@ -138,7 +141,10 @@ async function replaceAfterOutage(rig: Rig, others: readonly number[]): Promise<
   await topic.read(0);
   const hasty = client.producer({ acks: 'leader', idempotent: false, deliveryTimeoutMs: 1_000 });
   const [{ status }] = await Promise.allSettled([hasty.send({ topic: TOPIC, value: 'hasty' })]);
-  check(status === 'rejected', 'P7: a write with acks=1 was acknowledged without a controller');
+  assertInRun(
+    status === 'rejected',
+    'P7: a write with acks=1 was acknowledged without a controller',
+  );
   world.cut(hostOf(LEADER), others.map(hostOf));
   restart();
   await world.sleep(WAIT_MS);
@@ -146,7 +152,7 @@ async function replaceAfterOutage(rig: Rig, others: readonly number[]): Promise<
 }
 
 /** A coordinator must accept heartbeats while the controller is down, but refuse them once it is replaced. */
-async function replaceCoordinator(rig: Rig): Promise<void> {
+async function replaceCoordinator(rig: ClusterFixture): Promise<void> {
   const { world, cluster } = rig;
   await createTopic(rig);
   const client = (await KafkaClients.start(world)).connect('member');
@@ -155,19 +161,26 @@ async function replaceCoordinator(rig: Rig): Promise<void> {
   const join = async (): Promise<void> => {
     while ((await member.join()) === undefined) await world.sleep(10);
   };
-  await world.within('the member joins', WITHIN_MS, join());
+  await world.within('the member joins', LIVENESS_TIMEOUT_MS, join());
   const coordinator = (): number | undefined => cluster.leaderOf(`${OFFSETS}-0`)?.broker;
   const old = defined(coordinator(), 'the coordinator');
   const isRenewed = async (): Promise<boolean> =>
     (await client.call(old, HeartbeatApi, heartbeatRequest(member.identity()))).errorCode === 0;
   const restart = await beginOutage(cluster, CONTROLLER, 'kill');
   await world.sleep(WAIT_MS);
-  check(await isRenewed(), 'liveness: a heartbeat is refused without a controller');
+  assertInRun(await isRenewed(), 'liveness: a heartbeat is refused without a controller');
   const committed = await member.commit(new Map([[0, 1]]));
-  check(committed.length === 1, 'liveness: a commit is refused without a controller');
-  check((await member.committed([0])) === undefined, 'P7: offsets are read without a controller');
+  assertInRun(committed.length === 1, 'liveness: a commit is refused without a controller');
+  assertInRun(
+    (await member.committed([0])) === undefined,
+    'P7: offsets are read without a controller',
+  );
   world.cut(hostOf(old), [hostOf(CONTROLLER)]);
   restart();
-  await world.until('another broker coordinates', () => (coordinator() ?? old) !== old, WITHIN_MS);
-  check(!(await isRenewed()), 'G4: a replaced coordinator has renewed the lease of a member');
+  await world.until(
+    'another broker coordinates',
+    () => (coordinator() ?? old) !== old,
+    LIVENESS_TIMEOUT_MS,
+  );
+  assertInRun(!(await isRenewed()), 'G4: a replaced coordinator has renewed the lease of a member');
 }

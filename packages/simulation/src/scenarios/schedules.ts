@@ -8,14 +8,14 @@ import { defined } from '@relevo/base/assert';
 import { tickOf } from '@relevo/client';
 import type { ScheduleOptions } from '@relevo/client';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
-import type { LedPartition } from '@relevo/replicas/partition-io';
-import { report } from '../cluster/run.ts';
+import type { LeaderPartitionState } from '@relevo/replicas/partition-io';
+import { failOnAnomalies } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
-import { beginOutage, killAll, outage } from '../faults/outages.ts';
+import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
+import { beginOutage, killAll, runOutage } from '../faults/outages.ts';
 import type { Outage } from '../faults/outages.ts';
-import { readUntil, repeat, scripted } from '../workloads/rig.ts';
-import type { Rig } from '../workloads/rig.ts';
+import { readUntil, repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
+import type { ClusterFixture } from '../workloads/rig.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
 import { WALL_EPOCH_MS } from '../world/simulated-process.ts';
@@ -50,70 +50,73 @@ const CHANGING = [{ everyMs: 2_000 }, { cron: '*/2 * * * * *', timeZone }].map(
   (timing): ScheduleOptions => ({ name: 'changing', catchUp: 'none', ...timing }),
 );
 
-export const schedulesRun: Scenario = scripted('schedules', async ({ world, prng, start }) => {
-  // In some runs, logs forget producers during the long outage. Their other faults are only
-  // crashes, because a write that is delayed for longer than that memory can be stored twice.
-  const forgets = prng.chance(0.5);
-  const outages: Outage[] = forgets
-    ? ['kill', 'powerCut']
-    : ['kill', 'stop', 'pause', 'mute', 'isolate', 'deaf'];
-  const rig = await start({
-    settings: () => (forgets ? { 'producer.id.expiration.ms': `${FORGET_MS}` } : {}),
-  });
-  const { cluster, client } = rig;
-  await client.admin.createTopic({ topic: TOPIC, partitions: 1, config: { 'retention.ms': -1 } });
-  const night = new Night(rig, prng);
-  night.setClocks(SPRING_MS - 5_000);
-  const { nextMs: firstMs } = await night.declare(prng.pick(CHANGING));
-  await Promise.all(CRONS.map(([options]) => night.declare(options)));
-  // Change a schedule while all clocks are behind the tick that it has just written.
-  await night.untilWrite(TOPIC);
-  for (const id of cluster.ids) cluster.process(id).clock.wallOffsetMs -= 500;
-  for (const options of CHANGING) await night.declare(options);
-  if (!forgets && prng.chance(0.5)) await night.delayTick();
-  const springEndMs = await night.pass(SPRING_MS, outages);
+export const schedulesRun: Scenario = scriptedScenario(
+  'schedules',
+  async ({ world, prng, start }) => {
+    // In some runs, logs forget producers during the long outage. Their other faults are only
+    // crashes, because a write that is delayed for longer than that memory can be stored twice.
+    const forgets = prng.chance(0.5);
+    const outages: Outage[] = forgets
+      ? ['kill', 'powerCut']
+      : ['kill', 'stop', 'pause', 'mute', 'isolate', 'deaf'];
+    const rig = await start({
+      settings: () => (forgets ? { 'producer.id.expiration.ms': `${FORGET_MS}` } : {}),
+    });
+    const { cluster, client } = rig;
+    await client.admin.createTopic({ topic: TOPIC, partitions: 1, config: { 'retention.ms': -1 } });
+    const night = new ScheduleRun(rig, prng);
+    night.setClocks(SPRING_MS - 5_000);
+    const { nextMs: firstMs } = await night.declare(prng.pick(CHANGING));
+    await Promise.all(CRONS.map(([options]) => night.declare(options)));
+    // Change a schedule while all clocks are behind the tick that it has just written.
+    await night.untilWrite(TOPIC);
+    for (const id of cluster.ids) cluster.process(id).clock.wallOffsetMs -= 500;
+    for (const options of CHANGING) await night.declare(options);
+    if (!forgets && prng.chance(0.5)) await night.delayTick();
+    const springEndMs = await night.injectFaults(SPRING_MS, outages);
 
-  const coordinator = await night.untilWrite(SCHEDULES_TOPIC);
-  const survivor = prng.chance(0.85) ? await night.untilWrite(TOPIC) : undefined;
-  const down = cluster.ids.filter((id) => id === coordinator || id !== survivor);
-  await killAll(cluster, down, 'lose');
-  const downMs = night.nowMs + SKEW_MS;
-  if (forgets) await world.sleep(FORGET_MS);
-  night.setClocks(AUTUMN_MS - 5_000);
-  await cluster.start(down);
-  await cluster.untilReady();
-  const endMs = await night.pass(AUTUMN_MS, outages);
+    const coordinator = await night.untilWrite(SCHEDULES_TOPIC);
+    const survivor = prng.chance(0.85) ? await night.untilWrite(TOPIC) : undefined;
+    const down = cluster.ids.filter((id) => id === coordinator || id !== survivor);
+    await killAll(cluster, down, 'lose');
+    const downMs = night.nowMs + SKEW_MS;
+    if (forgets) await world.sleep(FORGET_MS);
+    night.setClocks(AUTUMN_MS - 5_000);
+    await cluster.start(down);
+    await cluster.untilReady();
+    const endMs = await night.injectFaults(AUTUMN_MS, outages);
 
-  const found = await readTicks(rig);
-  world.tally.acknowledged = [...found.values()].flat().length;
-  // The ticks that were due just before the long outage, or about a minute before its end, may be missed.
-  const required = [
-    ...series(firstMs, springEndMs, 2_000),
-    ...series(AUTUMN_MS - 30_000, endMs, 2_000),
-  ];
-  const allowed = [
-    ...series(firstMs, downMs, 2_000),
-    ...series(AUTUMN_MS - 68_000, night.nowMs + SKEW_MS, 2_000),
-  ];
-  report([
-    ...anomalies('changing', found, required, allowed),
-    ...CRONS.flatMap(([{ name }, ticks]) => [
-      ...anomalies(
-        name,
-        found,
-        ticks.filter((ms) => ms <= endMs),
-        ticks,
-      ),
-    ]),
-  ]);
-});
+    const found = await readTicks(rig);
+    world.tally.acknowledged = [...found.values()].flat().length;
+    // The ticks that were due just before the long outage, or about a minute before its end, may be missed.
+    const required = [
+      ...series(firstMs, springEndMs, 2_000),
+      ...series(AUTUMN_MS - 30_000, endMs, 2_000),
+    ];
+    const allowed = [
+      ...series(firstMs, downMs, 2_000),
+      ...series(AUTUMN_MS - 68_000, night.nowMs + SKEW_MS, 2_000),
+    ];
+    failOnAnomalies([
+      ...anomalies('changing', found, required, allowed),
+      ...CRONS.flatMap(([{ name }, ticks]) => [
+        ...anomalies(
+          name,
+          found,
+          ticks.filter((ms) => ms <= endMs),
+          ticks,
+        ),
+      ]),
+    ]);
+  },
+);
 
-class Night {
-  readonly #rig: Rig;
+class ScheduleRun {
+  readonly #rig: ClusterFixture;
   readonly #prng: Prng;
   #offsetMs = 0;
 
-  constructor(rig: Rig, prng: Prng) {
+  constructor(rig: ClusterFixture, prng: Prng) {
     this.#rig = rig;
     this.#prng = prng;
   }
@@ -136,9 +139,9 @@ class Night {
   }
 
   /** Injects faults. Returns a time after `changeMs` up to which the cluster says that all ticks are written. */
-  async pass(changeMs: number, outages: readonly Outage[]): Promise<number> {
+  async injectFaults(changeMs: number, outages: readonly Outage[]): Promise<number> {
     const [{ world, cluster, client }, prng] = [this.#rig, this.#prng];
-    const stop = repeat(async () => {
+    const stop = repeatUntilStopped(async () => {
       const both = [prng.pick(CHANGING), prng.pick(CRONS)[0]].map((one) => this.declare(one));
       await Promise.allSettled([...both, world.sleep(prng.between(200, 1_500))]);
     });
@@ -146,7 +149,7 @@ class Night {
       const leader = await this.untilWrite(prng.chance(0.3) ? TOPIC : SCHEDULES_TOPIC);
       const victim = prng.chance(0.7) ? leader : prng.pick(cluster.ids);
       const kind = prng.pick(outages);
-      await outage(cluster, victim, kind, prng.between(500, 3_500));
+      await runOutage(cluster, victim, kind, prng.between(500, 3_500));
       this.setClocks(this.nowMs);
     }
     await stop();
@@ -155,7 +158,7 @@ class Night {
       while ((await client.admin.schedules.list()).some(({ nextMs }) => nextMs <= endMs))
         await world.sleep(300);
     };
-    await world.within('all schedules have caught up', WITHIN_MS, catchUp());
+    await world.within('all schedules have caught up', LIVENESS_TIMEOUT_MS, catchUp());
     return endMs;
   }
 
@@ -173,12 +176,12 @@ class Night {
         };
       });
     });
-    const heal = await world.within('a tick is sent', WITHIN_MS, cutOff);
+    const heal = await world.within('a tick is sent', LIVENESS_TIMEOUT_MS, cutOff);
     const before = this.#highWatermarkOf(TOPIC);
     await world.until(
       'the next coordinator has written',
       () => this.#highWatermarkOf(TOPIC) > before,
-      WITHIN_MS,
+      LIVENESS_TIMEOUT_MS,
     );
     heal();
     await cluster.untilReady();
@@ -188,7 +191,7 @@ class Night {
   async untilWrite(topic: string): Promise<number> {
     const { world } = this.#rig;
     const before = this.#highWatermarkOf(topic);
-    for (const endMs = world.nowMs + WITHIN_MS; world.nowMs < endMs;) {
+    for (const endMs = world.nowMs + LIVENESS_TIMEOUT_MS; world.nowMs < endMs;) {
       const logs = this.#logsOf(topic);
       const leader = logs.findIndex((log) => log && log.highWatermark > before);
       if (leader >= 0) return leader;
@@ -203,7 +206,7 @@ class Night {
   }
 
   /** For each broker: the topic's first partition, if that broker takes itself for the leader. */
-  #logsOf(topic: string): (LedPartition | undefined)[] {
+  #logsOf(topic: string): (LeaderPartitionState | undefined)[] {
     const { cluster } = this.#rig;
     return cluster.ids.map((id) => {
       const { image, partitions } = defined(cluster.parts(id), 'a started broker');
@@ -213,7 +216,7 @@ class Night {
 }
 
 /** Returns the planned times of each schedule's records, in the order of the log. */
-async function readTicks(rig: Rig): Promise<Map<string, number[]>> {
+async function readTicks(rig: ClusterFixture): Promise<Map<string, number[]>> {
   const [end] = await rig.client.admin.listOffsets({ topic: TOPIC });
   const found = new Map<string, number[]>();
   await readUntil(rig, { topics: [TOPIC], from: 'earliest' }, (record) => {

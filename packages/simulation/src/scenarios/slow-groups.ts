@@ -14,12 +14,12 @@ import {
   committedOffset,
   fetchOffsetsRequest,
 } from '@relevo/rpc/gen/client/groups';
-import { check } from '../cluster/run.ts';
+import { assertInRun } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
-import { anyOutage } from '../faults/outages.ts';
-import { readUntil, repeat, scripted } from '../workloads/rig.ts';
-import type { Rig } from '../workloads/rig.ts';
+import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
+import { runRandomOutage } from '../faults/outages.ts';
+import { readUntil, repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
+import type { ClusterFixture } from '../workloads/rig.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import { WrittenTopic } from '../workloads/written-topic.ts';
 
@@ -34,78 +34,81 @@ const CONFIG = {
 };
 const CALL_MS = 2_000;
 
-export const slowGroupsRun: Scenario = scripted('slow groups', async ({ world, prng, start }) => {
-  const settings = {
-    'log.retention.check.interval.ms': String(prng.integer(200, 2000)),
-    'offsets.topic.num.partitions': '3',
-  };
-  const rig = await start({ settings: () => settings });
-  const { cluster, client } = rig;
-  const topic = await WrittenTopic.create(rig, {
-    topic: TOPIC,
-    partitions: PARTITIONS,
-    config: CONFIG,
-  });
-  const ports = await world.boot('groups');
-  const readers = GROUPS.flatMap((group) =>
-    topic.partitions.map((partition) => ({
-      commits: new Commits(ports, cluster.addresses, group),
-      partition,
-    })),
-  );
-  let isWritten = false;
+export const slowGroupsRun: Scenario = scriptedScenario(
+  'slow groups',
+  async ({ world, prng, start }) => {
+    const settings = {
+      'log.retention.check.interval.ms': String(prng.integer(200, 2000)),
+      'offsets.topic.num.partitions': '3',
+    };
+    const rig = await start({ settings: () => settings });
+    const { cluster, client } = rig;
+    const topic = await WrittenTopic.create(rig, {
+      topic: TOPIC,
+      partitions: PARTITIONS,
+      config: CONFIG,
+    });
+    const ports = await world.boot('groups');
+    const readers = GROUPS.flatMap((group) =>
+      topic.partitions.map((partition) => ({
+        commits: new GroupCommitter(ports, cluster.addresses, group),
+        partition,
+      })),
+    );
+    let isWritten = false;
 
-  /** Reads one partition for a group, a few records at a time, each time from the committed offset. */
-  async function readSlowly({ commits, partition }: (typeof readers)[number]): Promise<void> {
-    const own = world.prng.split(`${commits.group}-${partition}`);
-    const name = `group ${commits.group} in ${TOPIC}-${partition}`;
-    for (let next = 0; !isWritten || next < topic.end(partition);) {
-      await world.sleep(own.integer(0, isWritten ? 100 : 4000));
-      const from = await commits.committed(partition);
-      check(from === next, `${name}: committed ${next}, found ${from} (G2)`);
-      const end = Math.min(from + own.integer(1, isWritten ? 50 : 5), topic.end(partition));
-      if (end === from) continue;
-      await readOn(rig, name, { topic: TOPIC, partition, from, end });
-      next = end;
-      await commits.commit(partition, next);
+    /** Reads one partition for a group, a few records at a time, each time from the committed offset. */
+    async function readSlowly({ commits, partition }: (typeof readers)[number]): Promise<void> {
+      const own = world.prng.split(`${commits.group}-${partition}`);
+      const name = `group ${commits.group} in ${TOPIC}-${partition}`;
+      for (let next = 0; !isWritten || next < topic.end(partition);) {
+        await world.sleep(own.integer(0, isWritten ? 100 : 4000));
+        const from = await commits.committed(partition);
+        assertInRun(from === next, `${name}: committed ${next}, found ${from} (G2)`);
+        const end = Math.min(from + own.integer(1, isWritten ? 50 : 5), topic.end(partition));
+        if (end === from) continue;
+        await readOffsetRange(rig, name, { topic: TOPIC, partition, from, end });
+        next = end;
+        await commits.commit(partition, next);
+      }
     }
-  }
 
-  await Promise.all(readers.map(({ commits, partition }) => commits.commit(partition, 0)));
-  // Wait until the leaders know the groups' offsets. Only then does retention spare unread records.
-  await world.sleep(2 * REPORT_INTERVAL_MS);
-  const reading = readers.map(readSlowly);
-  const writers = topic.partitions.map((partition) =>
-    repeat(() =>
-      topic.write(partition, RECORD_BYTES).then(() => world.sleep(prng.integer(50, 500))),
-    ),
-  );
-  for (let round = prng.integer(2, 5); round > 0; round--) {
-    await world.sleep(prng.integer(500, 8000));
-    await anyOutage(cluster, prng, 5_000);
-  }
-  await Promise.all(writers.map((stop) => stop()));
-  isWritten = true;
-  await Promise.all(reading);
-  // Everything is consumed, so wait until retention has deleted all but each replica's last
-  // segment.
-  for (const endMs = world.nowMs + 2 * WITHIN_MS; ; await world.sleep(1000)) {
-    const logs = (await client.admin.describeLogDirs({ topics: [TOPIC] })).flatMap(
-      (dir) => dir.logs,
+    await Promise.all(readers.map(({ commits, partition }) => commits.commit(partition, 0)));
+    // Wait until the leaders know the groups' offsets. Only then does retention spare unread records.
+    await world.sleep(2 * REPORT_INTERVAL_MS);
+    const reading = readers.map(readSlowly);
+    const writers = topic.partitions.map((partition) =>
+      repeatUntilStopped(() =>
+        topic.write(partition, RECORD_BYTES).then(() => world.sleep(prng.integer(50, 500))),
+      ),
     );
-    const clean = logs.filter(
-      ({ partition, logStartOffset }) => logStartOffset >= topic.end(partition) - 2,
-    );
-    if (clean.length === PARTITIONS * cluster.ids.length) return;
-    check(
-      world.nowMs < endMs,
-      `records that all groups have read are still there: ${JSON.stringify(logs)}`,
-    );
-  }
-});
+    for (let round = prng.integer(2, 5); round > 0; round--) {
+      await world.sleep(prng.integer(500, 8000));
+      await runRandomOutage(cluster, prng, 5_000);
+    }
+    await Promise.all(writers.map((stop) => stop()));
+    isWritten = true;
+    await Promise.all(reading);
+    // Everything is consumed, so wait until retention has deleted all but each replica's last
+    // segment.
+    for (const endMs = world.nowMs + 2 * LIVENESS_TIMEOUT_MS; ; await world.sleep(1000)) {
+      const logs = (await client.admin.describeLogDirs({ topics: [TOPIC] })).flatMap(
+        (dir) => dir.logs,
+      );
+      const clean = logs.filter(
+        ({ partition, logStartOffset }) => logStartOffset >= topic.end(partition) - 2,
+      );
+      if (clean.length === PARTITIONS * cluster.ids.length) return;
+      assertInRun(
+        world.nowMs < endMs,
+        `records that all groups have read are still there: ${JSON.stringify(logs)}`,
+      );
+    }
+  },
+);
 
 /** The committed offsets of a group without members. */
-class Commits {
+class GroupCommitter {
   readonly group: string;
   readonly #timers: Timers;
   readonly #channels: readonly Channel[];
@@ -156,15 +159,15 @@ class Commits {
 }
 
 /** Reads the offsets from `from` up to `end`, and rejects if one is missing. `name` goes into the error message. */
-export async function readOn(
-  rig: Rig,
+export async function readOffsetRange(
+  rig: ClusterFixture,
   name: string,
   { from, end, ...at }: Readonly<{ topic: string; partition: number; from: number; end: number }>,
 ): Promise<void> {
   let next = from;
   const partitions = [{ ...at, from: { offset: from } }];
   await readUntil(rig, { partitions, maxWaitMs: 50 }, ({ offset }) => {
-    check(offset === next, `${name}: ${offset} follows ${next - 1} (G3)`);
+    assertInRun(offset === next, `${name}: ${offset} follows ${next - 1} (G3)`);
     return ++next >= end;
   }).catch((error: unknown) => {
     if (!(error instanceof RelevoError) || error.code !== 'OFFSET_OUT_OF_RANGE') throw error;

@@ -9,7 +9,7 @@ import { Prng } from '../world/prng.ts';
 import { printFields } from '../world/world.ts';
 import type { World } from '../world/world.ts';
 
-export const staged =
+export const scenarioInWorld =
   (run: (world: World) => Promise<void>): Scenario =>
   (seed, { onLog } = {}) => {
     const prng = new Prng(seed).split('world');

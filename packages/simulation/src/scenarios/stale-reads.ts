@@ -12,12 +12,12 @@ import {
   listOffsetsPartition,
 } from '@relevo/rpc/gen/client/fetch';
 import type { FetchResponse } from '@relevo/rpc/gen/client/fetch';
-import { check } from '../cluster/run.ts';
+import { assertInRun } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { outage } from '../faults/outages.ts';
+import { runOutage } from '../faults/outages.ts';
 import type { Outage } from '../faults/outages.ts';
 import { consumePlainly } from '../workloads/plain-reader.ts';
-import { keepAsking, repeat, scripted } from '../workloads/rig.ts';
+import { callAtRandomIntervals, repeatUntilStopped, scriptedScenario } from '../workloads/rig.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import { WrittenTopic } from '../workloads/written-topic.ts';
 
@@ -49,54 +49,57 @@ interface Question {
   readonly acknowledgedEnd: number;
 }
 
-export const staleReadsRun: Scenario = scripted('stale-reads', async ({ world, prng, start }) => {
-  const settings = prng.chance(0.75) ? SHORT_SESSIONS : {};
-  const rig = await start({ settings: () => settings });
-  const { cluster } = rig;
-  // Give each broker one partition to lead, including the broker that is the active controller.
-  const assignment = cluster.ids.map((first) => [first, (first + 1) % 3, (first + 2) % 3]);
-  const { topicId } = await rig.client.admin.createTopic({ topic: TOPIC, assignment });
-  const topic = new WrittenTopic(rig, TOPIC);
-  /** The partition that the next fault hits. Most queries go to it. */
-  let asked = 0;
-  await Promise.all(topic.partitions.map((partition) => topic.write(partition)));
-  const writers = topic.partitions.map((partition) =>
-    repeat(() =>
-      topic
-        .write(partition)
-        .then(() => world.sleep(prng.between(1, partition === asked ? 15 : 90))),
-    ),
-  );
-  const { transport } = await world.boot('asker');
-  const askers = cluster.addresses.map((address) => {
-    const channel = transport.dial(address);
-    return keepAsking(world, prng, async () => {
-      const partition = prng.chance(0.8) ? asked : prng.pick(topic.partitions);
-      const [acknowledgedEnd, askedMs] = [topic.end(partition), world.nowMs.toFixed(1)];
-      const ask = prng.pick([latest, latest, fetchAt, consumeLast]);
-      const problem = await ask({ channel, topicId, partition, acknowledgedEnd });
-      world.count('checked: answers');
-      check(
-        problem === undefined,
-        `P7: ${address} ${problem}, although ${acknowledgedEnd} records were acknowledged when it was asked at ${askedMs} ms`,
-      );
-    });
-  });
-  for (let round = prng.integer(1, 3); round > 0; round--) {
-    await world.sleep(prng.between(100, 600));
-    const isController = prng.chance(0.7);
-    const victim = isController ? cluster.controller : prng.pick(cluster.ids);
-    asked = Math.max(
-      0,
-      cluster.partitions(TOPIC).findIndex(({ leader }) => leader === victim),
+export const staleReadsRun: Scenario = scriptedScenario(
+  'stale-reads',
+  async ({ world, prng, start }) => {
+    const settings = prng.chance(0.75) ? SHORT_SESSIONS : {};
+    const rig = await start({ settings: () => settings });
+    const { cluster } = rig;
+    // Give each broker one partition to lead, including the broker that is the active controller.
+    const assignment = cluster.ids.map((first) => [first, (first + 1) % 3, (first + 2) % 3]);
+    const { topicId } = await rig.client.admin.createTopic({ topic: TOPIC, assignment });
+    const topic = new WrittenTopic(rig, TOPIC);
+    /** The partition that the next fault hits. Most queries go to it. */
+    let asked = 0;
+    await Promise.all(topic.partitions.map((partition) => topic.write(partition)));
+    const writers = topic.partitions.map((partition) =>
+      repeatUntilStopped(() =>
+        topic
+          .write(partition)
+          .then(() => world.sleep(prng.between(1, partition === asked ? 15 : 90))),
+      ),
     );
-    if (isController)
-      await outage(cluster, victim, prng.pick(CONTROLLER_FAULTS), prng.between(1_500, 4_000));
-    else await outage(cluster, victim, prng.pick(FAULTS), prng.between(200, 3_500));
-  }
-  await Promise.all(writers.map((stop) => stop()));
-  await Promise.all(askers.map((stop) => stop()));
-});
+    const { transport } = await world.boot('asker');
+    const askers = cluster.addresses.map((address) => {
+      const channel = transport.dial(address);
+      return callAtRandomIntervals(world, prng, async () => {
+        const partition = prng.chance(0.8) ? asked : prng.pick(topic.partitions);
+        const [acknowledgedEnd, askedMs] = [topic.end(partition), world.nowMs.toFixed(1)];
+        const ask = prng.pick([latest, latest, fetchAt, consumeLast]);
+        const problem = await ask({ channel, topicId, partition, acknowledgedEnd });
+        world.count('checked: answers');
+        assertInRun(
+          problem === undefined,
+          `P7: ${address} ${problem}, although ${acknowledgedEnd} records were acknowledged when it was asked at ${askedMs} ms`,
+        );
+      });
+    });
+    for (let round = prng.integer(1, 3); round > 0; round--) {
+      await world.sleep(prng.between(100, 600));
+      const isController = prng.chance(0.7);
+      const victim = isController ? cluster.controller : prng.pick(cluster.ids);
+      asked = Math.max(
+        0,
+        cluster.partitions(TOPIC).findIndex(({ leader }) => leader === victim),
+      );
+      if (isController)
+        await runOutage(cluster, victim, prng.pick(CONTROLLER_FAULTS), prng.between(1_500, 4_000));
+      else await runOutage(cluster, victim, prng.pick(FAULTS), prng.between(200, 3_500));
+    }
+    await Promise.all(writers.map((stop) => stop()));
+    await Promise.all(askers.map((stop) => stop()));
+  },
+);
 
 /** Asks for the latest offset, and returns what is wrong with it. Undefined if it is correct or the call fails. */
 async function latest({

@@ -5,12 +5,12 @@
  */
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import type { Scenario } from '../cluster/run.ts';
-import type { Triggers } from '../faults/aimed-faults.ts';
+import type { BatchTriggers } from '../faults/aimed-faults.ts';
 import { TransactionWorkload } from '../workloads/transactions/transaction-workload.ts';
 import { connectClient } from '../workloads/workload.ts';
-import { bootCluster, staged } from './staged.ts';
+import { bootCluster, scenarioInWorld } from './staged.ts';
 
-const TRIGGERS: Triggers = {
+const TRIGGERS: BatchTriggers = {
   'a partition is added': ({ states }) => states.some(({ state }) => state === 'Ongoing'),
   'records are written': ({ sequence }) => sequence >= 0,
   'offsets are written': ({ partition, producerId }) =>
@@ -19,7 +19,7 @@ const TRIGGERS: Triggers = {
   'a marker is written': ({ marker }) => marker !== undefined,
 };
 
-export const transactionsRun: Scenario = staged(async (world) => {
+export const transactionsRun: Scenario = scenarioInWorld(async (world) => {
   const cluster = bootCluster(world);
   const workload = new TransactionWorkload(world, cluster, cluster.addresses);
   const { prng, stage } = workload;
@@ -36,13 +36,13 @@ export const transactionsRun: Scenario = staged(async (world) => {
 
 async function disturb(workload: TransactionWorkload): Promise<void> {
   const { prng, faults, stage, clients } = workload;
-  const broker = await faults.aim(TRIGGERS);
+  const broker = await faults.waitForTrigger(TRIGGERS);
   stage.phase = 'faults';
   const hurt = [...clients].filter(() => prng.chance(0.25));
-  const running = hurt.map(([name, boot]) => faults.hurtClient(name, boot));
+  const running = hurt.map(([name, boot]) => faults.injectClientFault(name, boot));
   if (prng.chance(0.85)) {
     const endOutage = workload.beginOutage();
-    await faults.hurtBroker(broker);
+    await faults.injectBrokerFault(broker);
     await workload.untilHealthy();
     endOutage();
   }

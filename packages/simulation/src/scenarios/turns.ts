@@ -5,23 +5,23 @@
  */
 import { RelevoError } from '@relevo/client';
 import type { Job } from '@relevo/client';
-import { report } from '../cluster/run.ts';
+import { failOnAnomalies } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { checkTurns } from '../workloads/queues/check-turns.ts';
-import type { Decision } from '../workloads/queues/queue-history.ts';
-import { JOBS, QUEUE } from '../workloads/queues/queue-stage.ts';
+import { checkDeliveryFairness } from '../workloads/queues/check-turns.ts';
+import type { WorkerDecision } from '../workloads/queues/queue-history.ts';
+import { JOBS_TOPIC, QUEUE_NAME } from '../workloads/queues/queue-stage.ts';
 import type { QueueActor } from '../workloads/queues/queue-stage.ts';
 import { QUEUE_SETTINGS, QueueWorkload } from '../workloads/queues/queue-workload.ts';
-import { call, outcomeOfError, receivedOf } from '../workloads/queues/sdk-workers.ts';
-import { noteSent } from '../workloads/queues/work.ts';
+import { applyDecision, outcomeOfError, receivedJobOf } from '../workloads/queues/sdk-workers.ts';
+import { recordAcknowledgement } from '../workloads/queues/work.ts';
 import { connectSdk, pause } from '../workloads/stage.ts';
-import { bootCluster, staged } from './staged.ts';
+import { bootCluster, scenarioInWorld } from './staged.ts';
 
 /** A job with this value is postponed until the run ends. */
 const THROTTLED = 'throttled';
 const SERVED_WITHIN_MS = 20_000;
 
-export const turnsRun: Scenario = staged(async (world) => {
+export const turnsRun: Scenario = scenarioInWorld(async (world) => {
   const prng = world.prng.split('turns');
   const cluster = bootCluster(world, () => QUEUE_SETTINGS);
   const hasRateLimit = prng.chance(0.5);
@@ -40,10 +40,12 @@ export const turnsRun: Scenario = staged(async (world) => {
   await world.sleep(prng.between(1_500, 2_500));
   stage.phase = 'faults';
   if (prng.chance(0.6)) {
-    await workload.faults.hurtBroker(Math.max(0, cluster.partitions(JOBS)[0]?.leader ?? 0));
+    await workload.faults.injectBrokerFault(
+      Math.max(0, cluster.partitions(JOBS_TOPIC)[0]?.leader ?? 0),
+    );
     await workload.untilHealthy();
   }
-  // This also covers the turns of topics, partitions and leaders, which `checkTurns` does not compare.
+  // This also covers the turns of topics, partitions and leaders, which `checkDeliveryFairness` does not compare.
   const { sent, received } = stage.history;
   const wanted = [...sent];
   const waiting = (): string[] => {
@@ -53,7 +55,7 @@ export const turnsRun: Scenario = staged(async (world) => {
   for (const endMs = world.nowMs + SERVED_WITHIN_MS; world.nowMs < endMs && waiting().length > 0;)
     await world.sleep(200);
   const starved = waiting().map((value) => `S9 starved: "${value}" has not started`);
-  report([...checkTurns(await workload.finish()), ...starved]);
+  failOnAnomalies([...checkDeliveryFairness(await workload.finish()), ...starved]);
 });
 
 /** Sends the throttled jobs to one partition, and then plain and delayed ones to all. */
@@ -64,7 +66,7 @@ async function produce(actor: QueueActor): Promise<void> {
   const send = async (kind: string, fields: object): Promise<void> => {
     const value = `${kind} ${++number}`;
     try {
-      await producer.send({ topic: JOBS, key: value, value, ...fields });
+      await producer.send({ topic: JOBS_TOPIC, key: value, value, ...fields });
       stage.history.sent.push(value);
     } catch (error) {
       if (!(error instanceof RelevoError)) throw error;
@@ -81,19 +83,19 @@ async function work(actor: QueueActor, hasRateLimit: boolean): Promise<void> {
   const { stage, prng } = actor;
   const concurrency = prng.integer(1, 2);
   const handler = async (job: Job): Promise<void> => {
-    const received = receivedOf(job);
+    const received = receivedJobOf(job);
     stage.history.received.push(received);
-    const decision: Decision =
+    const decision: WorkerDecision =
       stage.phase !== 'ending' && received.value.startsWith(THROTTLED)
         ? { action: 'postpone', delayMs: prng.pick([0, 100, 300]) }
         : { action: 'accept' };
     await pause(actor, prng.between(0, hasRateLimit ? 60 : 80 * concurrency));
-    const answered = noteSent(actor, received.job, decision);
-    answered(await call(actor, job, decision).then(() => 'confirmed', outcomeOfError));
+    const answered = recordAcknowledgement(actor, received.job, decision);
+    answered(await applyDecision(actor, job, decision).then(() => 'confirmed', outcomeOfError));
   };
   const limit = hasRateLimit && { rateLimit: { max: 20, perMs: 1_000 } };
   const client = await connectSdk(actor);
   await client
-    .queue({ group: QUEUE, topics: stage.topics, ...limit })
+    .queue({ group: QUEUE_NAME, topics: stage.topics, ...limit })
     .run({ concurrency, handler });
 }

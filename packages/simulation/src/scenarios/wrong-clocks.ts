@@ -10,9 +10,9 @@
  */
 import { defined } from '@relevo/base/assert';
 import { CheckedCluster } from '../cluster/checked-cluster.ts';
-import { check, report, simulate } from '../cluster/run.ts';
+import { assertInRun, failOnAnomalies, simulate } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { CLUSTER_SECRET, WITHIN_MS, hostOf } from '../cluster/simulated-cluster.ts';
+import { CLUSTER_SECRET, LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
 import { DAY_MS, WallClocks, YEAR_MS } from '../faults/wall-clocks.ts';
 import { beginOutage, killAll } from '../faults/outages.ts';
 import type { Outage } from '../faults/outages.ts';
@@ -22,7 +22,7 @@ import {
   GROUP_LIFETIME_MS,
   LIFETIME_MS,
 } from '../workloads/aging/aging-workload.ts';
-import type { Rig } from '../workloads/rig.ts';
+import type { ClusterFixture } from '../workloads/rig.ts';
 import { connectClient } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
 import { SimulatedStore } from '../world/simulated-store.ts';
@@ -30,7 +30,7 @@ import { SimulatedStore } from '../world/simulated-store.ts';
 /** The role of each node: `b` for a broker, `c` for a controller, and `x` for both. */
 type Layout = string;
 
-interface Stage extends Rig {
+interface Stage extends ClusterFixture {
   readonly prng: Prng;
   readonly clocks: WallClocks;
   readonly workload: AgingWorkload;
@@ -122,7 +122,7 @@ export const wrongClocksRun: Scenario = (seed, options = {}) =>
     const leader = prng.chance(0.7) ? brokers.find((id) => suspects.includes(id)) : undefined;
     const at = leader === undefined ? prng.integer(0, brokers.length - 1) : brokers.indexOf(leader);
     await workload.start([...brokers.slice(at), ...brokers.slice(0, at)]);
-    await workload.makeAll();
+    await workload.createOneOfEach();
 
     const stage = { ...rig, prng, clocks, workload, suspects };
     try {
@@ -136,7 +136,7 @@ export const wrongClocksRun: Scenario = (seed, options = {}) =>
     for (const { event, process, fields } of name === 'minority' ? lines : [])
       if (event === 'a clock is wrong' && !suspects.includes(Number(fields['of'])))
         workload.report(`blamed: ${process} says that node ${String(fields['of'])} is wrong`);
-    report(workload.anomalies);
+    failOnAnomalies(workload.anomalies);
   });
 
 const drawError = (prng: Prng): number => prng.pick([-1, 1]) * prng.pick(ERRORS_MS);
@@ -150,7 +150,7 @@ async function wrongMinority(stage: Stage): Promise<void> {
     for (const id of suspects)
       clocks.set([id], prng.pick([sharedMs, sharedMs, sharedMs, drawError(prng), 0]));
   };
-  await workload.makingThings(async () => {
+  await workload.keepCreatingDuring(async () => {
     for (let round = prng.integer(1, 3); round > 0; round--) {
       await world.sleep(prng.between(0, 2_500));
       const fault = prng.pick(MINORITY_FAULTS);
@@ -183,7 +183,7 @@ async function noMajority(stage: Stage): Promise<void> {
       jump();
       await world.sleep(prng.between(3_000, 12_000));
     } else {
-      await workload.suffering(async () => {
+      await workload.duringOutage(async () => {
         await killAll(cluster, cluster.ids, 'keep');
         jump();
         await cluster.start(cluster.ids.filter((id) => id !== absent));
@@ -206,7 +206,7 @@ async function allWrong(stage: Stage): Promise<void> {
     const errorMs = (isAhead ? 1 : -1) * prng.pick(GAPS_MS);
     await changeAll(stage, (id) => clocks.set([id], errorMs));
     await world.sleep(prng.between(1_000, 6_000));
-    if (isAhead) await Promise.all([workload.makePoint(), failJobBy(stage, errorMs)]);
+    if (isAhead) await Promise.all([workload.createRestorePoint(), failJobBy(stage, errorMs)]);
     await world.sleep(prng.between(500, 4_000));
     if (prng.chance(0.3)) await takeOut(stage, cluster.controller, 'kill');
     await changeAll(stage, (id) => clocks.set([id], 0));
@@ -214,7 +214,7 @@ async function allWrong(stage: Stage): Promise<void> {
     // The return from the past looks like a long stop.
     if (!isAhead) await setPause(stage, 0);
   });
-  await workload.makeAll();
+  await workload.createOneOfEach();
   const [schedule] = await client.admin.schedules.list();
   if (workload.ticks.lastMs > clocks.trueMs + DAY_MS && schedule?.problem === undefined)
     workload.report('silent schedule: it waits for a time far ahead, and does not say so');
@@ -234,25 +234,25 @@ async function longStop(stage: Stage): Promise<void> {
   const end = prng.pick(['by itself', 'ended', 'extended', 'another gap'] as const);
   world.count(`pause: ${end}`);
   if (end === 'by itself' || end === 'extended') await setPause(stage, SHORT_PAUSE_MS);
-  await workload.makeAll();
-  workload.ticks.stopJudgingTimes();
+  await workload.createOneOfEach();
+  workload.ticks.stopCheckingTimes();
 
   /** Returns the time at which the cluster runs again. */
   const sleep = async (lengthMs: number, catchUpMs = -Infinity): Promise<number> => {
     let wokeMs = 0;
     const pass = (): void => {
       const sinceMs = clocks.trueMs;
-      clocks.pass(prng.pick(GAPS_MS));
+      clocks.skipTime(prng.pick(GAPS_MS));
       wokeMs = clocks.trueMs;
       lifetimes.pause = { sinceMs, untilMs: wokeMs + lengthMs, catchUpMs };
     };
-    await (prng.chance(0.5) ? restartAll(stage, pass) : workload.suffering(async () => pass()));
+    await (prng.chance(0.5) ? restartAll(stage, pass) : workload.duringOutage(async () => pass()));
     // The pause begins when a controller notices the gap, and that one may have started late.
     lifetimes.pause = { ...defined(lifetimes.pause, 'a pause'), slackMs: clocks.trueMs - wokeMs };
     return wokeMs;
   };
   const endAt = (untilMs: number): Promise<void> =>
-    lifetimes.excusing(() => {
+    lifetimes.exemptDuring(() => {
       lifetimes.pause = { ...defined(lifetimes.pause, 'a pause'), untilMs };
     });
 
@@ -262,7 +262,7 @@ async function longStop(stage: Stage): Promise<void> {
     await endAt(wokeMs + 2 * SHORT_PAUSE_MS);
   }
   await world.sleep(prng.between(3_000, 8_000));
-  await workload.makeAll();
+  await workload.createOneOfEach();
   if (prng.chance(0.4)) await takeOut(stage, cluster.controller, prng.pick(OUTAGES));
   if (end === 'another gap') {
     await sleep(DAY_MS, wokeMs);
@@ -270,10 +270,10 @@ async function longStop(stage: Stage): Promise<void> {
   }
   if (end === 'ended' || end === 'another gap') {
     await endAt(clocks.trueMs);
-    await lifetimes.excusing(() => setPause(stage, 0));
+    await lifetimes.exemptDuring(() => setPause(stage, 0));
   }
   const isTicking = (): boolean => workload.ticks.lastMs > clocks.trueMs - LIFETIME_MS;
-  await world.until('the schedule goes on', isTicking, WITHIN_MS);
+  await world.until('the schedule goes on', isTicking, LIVENESS_TIMEOUT_MS);
 }
 
 const setPause = ({ client }: Stage, lengthMs: number): Promise<void> =>
@@ -292,7 +292,7 @@ async function changeAll(stage: Stage, change: (id: number) => void): Promise<vo
 
 function restartAll(stage: Stage, meanwhile: () => void): Promise<void> {
   const { world, cluster, prng, workload } = stage;
-  return workload.suffering(async () => {
+  return workload.duringOutage(async () => {
     await killAll(cluster, cluster.ids, prng.pick(['keep', 'lose']));
     meanwhile();
     // Until a late node answers, the others may have no majority.
@@ -306,7 +306,7 @@ function restartAll(stage: Stage, meanwhile: () => void): Promise<void> {
 
 function takeOut(stage: Stage, id: number, kind: Outage, meanwhile?: () => void): Promise<void> {
   const { world, cluster, prng, workload } = stage;
-  return workload.suffering(async () => {
+  return workload.duringOutage(async () => {
     const end = await beginOutage(cluster, id, kind, []);
     await world.sleep(prng.between(0, AWAY_MS_MAX / 2));
     meanwhile?.();
@@ -320,7 +320,7 @@ function takeOut(stage: Stage, id: number, kind: Outage, meanwhile?: () => void)
 /** Restarts a node that reaches no other, so that it may give up asking for the time before it joins them. */
 function startCutOff(stage: Stage, id: number, meanwhile: () => void): Promise<void> {
   const { world, cluster, prng, workload } = stage;
-  return workload.suffering(async () => {
+  return workload.duringOutage(async () => {
     await killAll(cluster, [id], 'keep');
     const heal = await beginOutage(cluster, id, 'isolate', []);
     meanwhile();
@@ -337,7 +337,7 @@ function startShortHanded(stage: Stage, meanwhile: () => void): Promise<void> {
   const { world, cluster, prng, workload, suspects } = stage;
   const suspect = prng.pick(suspects);
   const absent = prng.pick(cluster.ids.filter((id) => !suspects.includes(id)));
-  return workload.suffering(async () => {
+  return workload.duringOutage(async () => {
     await killAll(cluster, [suspect, absent], 'keep');
     meanwhile();
     cluster.boot(suspect);
@@ -347,11 +347,13 @@ function startShortHanded(stage: Stage, meanwhile: () => void): Promise<void> {
   });
 }
 
-/** Like `untilWhole`, but a node may warn of a clock or of a pause. */
+/** Like `untilFullyHealthy`, but a node may warn of a clock or of a pause. */
 async function untilInSync({ cluster }: Stage): Promise<void> {
   await cluster.untilReady();
   await cluster.until(() =>
-    cluster.unhealthy({ needsPreferredLeaders: true }).filter((text) => !/^node \d+:/.test(text)),
+    cluster
+      .healthProblems({ needsPreferredLeaders: true })
+      .filter((text) => !/^node \d+:/.test(text)),
   );
 }
 
@@ -359,14 +361,14 @@ async function untilInSync({ cluster }: Stage): Promise<void> {
 async function untilAllHasGone({ world, clocks, workload }: Stage): Promise<void> {
   const { lifetimes } = workload;
   const untilGone = async (): Promise<void> => {
-    const [dueMs, endMs] = [clocks.trueMs + LIFETIME_MS, world.nowMs + 2 * WITHIN_MS];
+    const [dueMs, endMs] = [clocks.trueMs + LIFETIME_MS, world.nowMs + 2 * LIVENESS_TIMEOUT_MS];
     while (lifetimes.hasDue(dueMs)) {
-      check(world.nowMs < endMs, 'liveness: things are neither gone nor late');
+      assertInRun(world.nowMs < endMs, 'liveness: things are neither gone nor late');
       await world.sleep(250);
     }
   };
   await untilGone();
-  workload.ticks.stopJudgingTimes();
-  await lifetimes.excusing(() => clocks.pass(GROUP_LIFETIME_MS));
+  workload.ticks.stopCheckingTimes();
+  await lifetimes.exemptDuring(() => clocks.skipTime(GROUP_LIFETIME_MS));
   await untilGone();
 }

@@ -6,19 +6,27 @@
 import { defined } from '@relevo/base/assert';
 import type { LiveTopic } from '@relevo/controller/image';
 import { topicSettings } from '@relevo/controller/settings/topic-config';
-import type { ArchiveChecker, ModelPoint } from '../checkers/archive-checker.ts';
-import { check, report } from '../cluster/run.ts';
-import { attempt, checkPartition, withRetries } from '../workloads/archive/check-restored.ts';
-import { readOldRecords } from '../workloads/archive/old-records.ts';
-import { checkCluster, pickPoint, restoreCluster } from '../workloads/archive/restored-cluster.ts';
+import type { ArchiveChecker, ModelRestorePoint } from '../checkers/archive-checker.ts';
+import { assertInRun, failOnAnomalies } from '../cluster/run.ts';
+import {
+  tryCall,
+  checkRestoredPartition,
+  withRetries,
+} from '../workloads/archive/check-restored.ts';
+import { readTieredRecords } from '../workloads/archive/old-records.ts';
+import {
+  checkRestoredCluster,
+  pickRestorePoint,
+  restoreCluster,
+} from '../workloads/archive/restored-cluster.ts';
 import type { RestoredCluster } from '../workloads/archive/restored-cluster.ts';
-import { repeat } from '../workloads/rig.ts';
-import type { Rig } from '../workloads/rig.ts';
+import { repeatUntilStopped } from '../workloads/rig.ts';
+import type { ClusterFixture } from '../workloads/rig.ts';
 import { drawShortSettings } from '../workloads/stage.ts';
 import type { Prng } from '../world/prng.ts';
 import { HEALTHY_STORE } from '../world/simulated-store.ts';
-import { CALL } from './steps/operations.ts';
-import type { Swarm } from './steps/step-context.ts';
+import { ADMIN_CALL_OPTIONS } from './steps/operations.ts';
+import type { SwarmContext } from './steps/step-context.ts';
 import { rackOf } from './swarm-plan.ts';
 
 const TOPIC_RESTORES_MAX = 2;
@@ -28,27 +36,27 @@ const REUSED_NAMES = /^(undo-|again)/;
 const STILL_NEEDED = /^(broker-|restored|client$)/;
 
 interface TopicRestore {
-  readonly point: ModelPoint;
+  readonly point: ModelRestorePoint;
   readonly topic: string;
   readonly as: string;
 }
 
 export class ArchiveWorkload {
-  readonly #swarm: Swarm;
+  readonly #swarm: SwarmContext;
   readonly #checker: ArchiveChecker;
   readonly #prng: Prng;
   readonly #topicRestores: TopicRestore[] = [];
   readonly #clusters: Promise<RestoredCluster>[] = [];
   readonly #stops: (() => Promise<void>)[];
 
-  constructor(swarm: Swarm, checker: ArchiveChecker) {
+  constructor(swarm: SwarmContext, checker: ArchiveChecker) {
     const { world, cluster, plan } = swarm;
     const prng = world.prng.split('archive');
     this.#swarm = swarm;
     this.#checker = checker;
     this.#prng = prng;
     const every = (meanMs: number, work: () => Promise<unknown>): (() => Promise<void>) =>
-      repeat(async () => {
+      repeatUntilStopped(async () => {
         await world.sleep(prng.between(0, 2 * meanMs));
         if (cluster.image.archive !== undefined) await work();
       });
@@ -56,7 +64,7 @@ export class ArchiveWorkload {
     this.#stops = [
       every(100, () => this.#tier()),
       every(200, () => this.#read()),
-      every(700, () => attempt(world, this.#createPoint(swarm))),
+      every(700, () => tryCall(world, this.#createPoint(swarm))),
       every(250, async () => {
         if (this.#clusters.length === 0 && world.nowMs > restoreAtMs) this.#restoreCluster();
         if (prng.chance(0.1)) await this.#restoreTopic();
@@ -92,8 +100,8 @@ export class ArchiveWorkload {
     const restored = await Promise.all(this.#clusters);
     for (const { name: topic } of topics.live) {
       if (this.#prng.chance(0.5))
-        await attempt(world, client.admin.deleteTopic(topic, { purge: true }));
-      else await attempt(world, client.admin.deleteRecords({ topic, before: 'latest' }));
+        await tryCall(world, client.admin.deleteTopic(topic, { purge: true }));
+      else await tryCall(world, client.admin.deleteRecords({ topic, before: 'latest' }));
       if (cluster.image.topicsByName.has(topic) || this.#prng.chance(0.6)) continue;
       await withRetries(world, `${topic} is erased`, () => client.admin.backups.eraseTopic(topic));
       world.count('archive: topics erased');
@@ -101,7 +109,7 @@ export class ArchiveWorkload {
     await cluster.until(() => [
       ...(this.#checker.store.pending > 0 ? ['the store is busy'] : []),
       ...restored
-        .flatMap((each) => this.#checker.strayPins(each.cluster))
+        .flatMap((each) => this.#checker.leakedPins(each.cluster))
         .map((key) => `leaked-object: ${key} stays`),
     ]);
     // Stop creating restore points, so that the last one does not expire while it is verified.
@@ -115,7 +123,7 @@ export class ArchiveWorkload {
       if (!cluster.image.points.has(point.id))
         world.count('archive: clusters read after their point has expired');
     await Promise.all([
-      ...restored.map(checkCluster),
+      ...restored.map(checkRestoredCluster),
       ...this.#topicRestores.map((each) => this.#checkTopic(each)),
     ]);
   }
@@ -136,7 +144,7 @@ export class ArchiveWorkload {
         ? { 'local.retention.bytes': 0 }
         : { 'local.retention.ms': 100 };
       const set = { 'remote.storage.enable': true, 'segment.ms': 1_000, ...local };
-      await attempt(world, client.admin.alterTopicConfig({ topic, set, ...CALL }));
+      await tryCall(world, client.admin.alterTopicConfig({ topic, set, ...ADMIN_CALL_OPTIONS }));
     }
   }
 
@@ -144,16 +152,17 @@ export class ArchiveWorkload {
     const topics = this.#topics().filter(
       (topic) => !REUSED_NAMES.test(topic.name) && !mayLose(topic),
     );
-    if (topics.length > 0) await readOldRecords(this.#swarm, this.#prng.pick(topics), this.#prng);
+    if (topics.length > 0)
+      await readTieredRecords(this.#swarm, this.#prng.pick(topics), this.#prng);
   }
 
-  async #createPoint({ world, client }: Rig): Promise<string> {
+  async #createPoint({ world, client }: ClusterFixture): Promise<string> {
     const askedMs = world.nowMs;
     // Allow for distant nodes: creating a restore point takes about ten round trips between them.
-    const timeoutMs = world.overDistance(CALL.timeoutMs);
+    const timeoutMs = world.withDistanceAllowance(ADMIN_CALL_OPTIONS.timeoutMs);
     const { id } = await client.admin.backups.create({ timeoutMs });
     const { completeUntilMs } = defined(this.#checker.points.get(id), 'a new point is listed');
-    check(
+    assertInRun(
       completeUntilMs >= askedMs,
       `B2: point ${id} was requested at ${askedMs} ms, but lacks what was committed at ${completeUntilMs} ms`,
     );
@@ -162,7 +171,7 @@ export class ArchiveWorkload {
 
   async #restoreTopic(): Promise<void> {
     const { world, client } = this.#swarm;
-    const point = pickPoint(this.#swarm, this.#checker, this.#prng);
+    const point = pickRestorePoint(this.#swarm, this.#checker, this.#prng);
     const ofUsers = point?.partitions.filter(({ topic }) => !topic.startsWith('__')) ?? [];
     if (
       point === undefined ||
@@ -176,9 +185,9 @@ export class ArchiveWorkload {
     };
     const restore = { point, ...names };
     this.#topicRestores.push(restore);
-    await attempt(
+    await tryCall(
       world,
-      client.admin.backups.restoreTopic(point.id, { ...names, ...CALL, wait: false }),
+      client.admin.backups.restoreTopic(point.id, { ...names, ...ADMIN_CALL_OPTIONS, wait: false }),
     );
     const created = this.#swarm.cluster.image.topicsByName.get(names.as);
     if (created !== undefined && !mayLose(created)) await this.#checkTopic(restore);
@@ -188,7 +197,9 @@ export class ArchiveWorkload {
     const { world, cluster } = this.#swarm;
     if (!cluster.image.topicsByName.has(as)) return;
     const partitions = point.partitions.filter((each) => each.topic === topic);
-    await Promise.all(partitions.map((model) => checkPartition(this.#swarm, point, model, as)));
+    await Promise.all(
+      partitions.map((model) => checkRestoredPartition(this.#swarm, point, model, as)),
+    );
     world.count('archive: restored topics checked');
   }
 
@@ -215,11 +226,12 @@ export class ArchiveWorkload {
   }
 
   /** Checks that garbage collection deletes all unreferenced objects, and leaves the last restore point intact. */
-  async #checkCollection(rig: Rig): Promise<void> {
+  async #checkCollection(rig: ClusterFixture): Promise<void> {
     const { world, cluster, client } = rig;
     await withRetries(world, 'a point is made', () => this.#createPoint(rig));
-    const garbage = new Set(this.#checker.garbage(cluster));
-    const left = (): string[] => this.#checker.garbage(cluster).filter((key) => garbage.has(key));
+    const garbage = new Set(this.#checker.uncollectedObjects(cluster));
+    const left = (): string[] =>
+      this.#checker.uncollectedObjects(cluster).filter((key) => garbage.has(key));
     const round = (): number => cluster.image.archive?.round ?? 0;
     const lastRound = round() + GC_ROUNDS;
     await cluster.until(() =>
@@ -227,13 +239,13 @@ export class ArchiveWorkload {
         ? []
         : [`the garbage collection stays in round ${round()}`],
     );
-    report(left().map((key) => `leaked-object: nothing needs ${key}, but it stays`));
+    failOnAnomalies(left().map((key) => `leaked-object: nothing needs ${key}, but it stays`));
     const problems = await withRetries(world, 'a point is verified', async () => {
       const id = [...cluster.image.points.keys()].at(-1) ?? '';
       const checked = await client.admin.backups.verify(id);
       return cluster.image.points.has(id) ? checked.problems : undefined;
     });
-    report(problems.map((problem) => `B3: ${problem}`));
+    failOnAnomalies(problems.map((problem) => `B3: ${problem}`));
   }
 }
 

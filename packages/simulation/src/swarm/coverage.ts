@@ -2,7 +2,7 @@
 import { PROFILES } from './profiles.ts';
 import {
   BALANCER_STEPS,
-  LAYOUTS,
+  CLUSTER_LAYOUTS,
   MOVE_STEPS,
   STORE_FAULTS,
   TRIGGERS,
@@ -40,6 +40,6 @@ export const EXPECTED_COVERAGE: readonly string[] = [
   'lost with acks=all',
   ...TRIGGERS.map((trigger) => `trigger: ${trigger}`),
   ...Object.keys(PROFILES.mixed.workloads).map((workload) => `workload: ${workload}`),
-  ...LAYOUTS.map((layout) => `cluster: ${describeLayout(layout)}`),
+  ...CLUSTER_LAYOUTS.map((layout) => `cluster: ${describeLayout(layout)}`),
   ...[1, 2, 3, 4, 5].map((replicas) => `replication factor: ${replicas}`),
 ];

@@ -7,8 +7,8 @@ import type { Profile, ProfileName } from './profiles.ts';
 import { withSites } from './sites/draw-sites.ts';
 import {
   BALANCER_STEPS,
-  FIVE_NODES,
-  LAYOUTS,
+  FIVE_NODE_LAYOUT,
+  CLUSTER_LAYOUTS,
   MIN_RACKS,
   MOVE_STEPS,
   RACKS,
@@ -20,7 +20,7 @@ import {
   categoryOf,
   isDamage,
 } from './swarm-plan.ts';
-import type { Step, StepKind, SwarmPlan, Trigger, WorkloadName } from './swarm-plan.ts';
+import type { SwarmStep, StepKind, SwarmPlan, Trigger, WorkloadName } from './swarm-plan.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -108,9 +108,9 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
   const distance = racks && { rackDistanceMs: isDistant ? DISTANT_MS : racks.pick([2, 15, 30]) };
   steps.sort((one, other) => one.atMs - other.atMs);
   const drawnLayout = prng.pick(
-    profile.layouts ?? (prng.chance(0.6) ? LAYOUTS.slice(0, 1) : LAYOUTS),
+    profile.layouts ?? (prng.chance(0.6) ? CLUSTER_LAYOUTS.slice(0, 1) : CLUSTER_LAYOUTS),
   );
-  const layout = isUpgrade ? RECORDED_LAYOUT : damagesTwo ? FIVE_NODES : drawnLayout;
+  const layout = isUpgrade ? RECORDED_LAYOUT : damagesTwo ? FIVE_NODE_LAYOUT : drawnLayout;
   const damage = damagesTwo ? { damagedMax: 2 } : {};
   const isSettled = prng.split('settled').chance(profile.settled ?? 0);
   // Give the write-ahead journal at least 128 KiB. A smaller one would fill up and be bypassed.
@@ -178,7 +178,7 @@ export function drawSwarmPlan(seed: number | string, name: ProfileName = 'mixed'
 
 /** Makes a plan's nodes change their IPs at restarts. Stale DNS makes such runs long, so the load is lowered. */
 function withAddressChanges(prng: Prng, plan: SwarmPlan): SwarmPlan {
-  const restart: Step = {
+  const restart: SwarmStep = {
     kind: prng.pick(['kill', 'silentPowerCut', 'powerCutAll', 'rollingRestart']),
     atMs: prng.integer(0, plan.durationMs),
     lastsMs: prng.integer(50, 1_500),
@@ -249,18 +249,18 @@ function drawSteps(
   kinds: readonly StepKind[],
   workloads: readonly WorkloadName[],
   durationMs: number,
-): Step[] {
+): SwarmStep[] {
   const sudden = SUDDEN.filter((kind) => kinds.includes(kind));
   const enabled = [
     prng.pick(sudden),
     ...Array.from({ length: prng.integer(1, 5) }, () => prng.pick(kinds)),
   ];
   if (kinds.includes('clientFault')) enabled.push('clientFault');
-  const draw = (kind: StepKind): Step => ({
+  const draw = (kind: StepKind): SwarmStep => ({
     kind,
     atMs: prng.integer(0, durationMs),
     lastsMs: Math.round(prng.pick([50, 400, 1_500]) * prng.between(0.5, 1.5)),
-    node: prng.pick<Step['node']>(['leader', 'controller', prng.integer(0, 6)]),
+    node: prng.pick<SwarmStep['node']>(['leader', 'controller', prng.integer(0, 6)]),
     seed: prng.uint32(),
   });
   const timed = Array.from({ length: prng.integer(2, 7) }, () => draw(prng.pick(enabled)));
@@ -283,11 +283,11 @@ function drawSteps(
 }
 
 /** Plans one or two additions or removals of voters, plus copies of some faults timed to overlap with them. */
-function drawVoterChanges(prng: Prng, others: readonly Step[]): Step[] {
-  const copy = (step: Step): Step => ({ ...step, seed: prng.uint32() });
-  const changes = [0, VOTER_CHANGE_MS].slice(0, prng.integer(1, 2)).map((afterMs): Step => {
+function drawVoterChanges(prng: Prng, others: readonly SwarmStep[]): SwarmStep[] {
+  const copy = (step: SwarmStep): SwarmStep => ({ ...step, seed: prng.uint32() });
+  const changes = [0, VOTER_CHANGE_MS].slice(0, prng.integer(1, 2)).map((afterMs): SwarmStep => {
     const atMs = afterMs + prng.integer(0, 500);
-    const node = prng.pick<Step['node']>(['controller', prng.integer(0, 6)]);
+    const node = prng.pick<SwarmStep['node']>(['controller', prng.integer(0, 6)]);
     return { kind: prng.pick(VOTER_CHANGES), atMs, lastsMs: 0, node, seed: prng.uint32() };
   });
   const faults = others.filter(
@@ -299,16 +299,16 @@ function drawVoterChanges(prng: Prng, others: readonly Step[]): Step[] {
     ...faults
       .filter(() => prng.chance(0.4))
       .map((step) => ({ ...copy(step), atMs: prng.integer(0, VOTER_CHANGE_MS * changes.length) })),
-    ...sudden.slice(0, 2).map((step): Step => {
+    ...sudden.slice(0, 2).map((step): SwarmStep => {
       return { ...copy(step), atMs: prng.integer(0, VOTER_CHANGE_MS), trigger: 'voterChange' };
     }),
   ];
 }
 
 /** Plans random partition reassignments, plus copies of some faults that strike in the middle of one. */
-function drawMoves(prng: Prng, others: readonly Step[], durationMs: number): Step[] {
+function drawMoves(prng: Prng, others: readonly SwarmStep[], durationMs: number): SwarmStep[] {
   const faults = others.filter(({ kind }) => categoryOf(kind) === 'fault');
-  const moves = Array.from({ length: prng.integer(1, 4) }, (): Step => {
+  const moves = Array.from({ length: prng.integer(1, 4) }, (): SwarmStep => {
     const fault = faults.length > 0 && prng.chance(0.5) ? prng.pick(faults) : undefined;
     return {
       kind: prng.pick<StepKind>(prng.chance(0.8) ? MOVE_STEPS : BALANCER_STEPS),
@@ -321,16 +321,16 @@ function drawMoves(prng: Prng, others: readonly Step[], durationMs: number): Ste
   const aimed = faults
     .filter(({ kind }) => SUDDEN.includes(kind))
     .slice(0, prng.integer(0, 2))
-    .map((step): Step => {
+    .map((step): SwarmStep => {
       const trigger = prng.pick<Trigger>(['logDeletion', 'isrGrown']);
       return { ...step, atMs: prng.pick(moves).atMs, trigger, seed: prng.uint32() };
     });
-  const added: Step = { kind: 'addBroker', atMs: 0, lastsMs: 0, node: 0, seed: 0 };
+  const added: SwarmStep = { kind: 'addBroker', atMs: 0, lastsMs: 0, node: 0, seed: 0 };
   return [...(prng.chance(0.85) ? [added] : []), ...moves, ...aimed];
 }
 
 /** Plans damage to the files of idle replicas. The first comes at time 0, before other faults wake them. */
-const drawQuietDamage = (prng: Prng, durationMs: number): Step[] =>
+const drawQuietDamage = (prng: Prng, durationMs: number): SwarmStep[] =>
   Array.from({ length: prng.integer(1, 3) }, (_, at) => ({
     kind: 'quietDamage',
     atMs: at === 0 ? 0 : prng.integer(0, durationMs),
@@ -339,12 +339,12 @@ const drawQuietDamage = (prng: Prng, durationMs: number): Step[] =>
     seed: prng.uint32(),
   }));
 
-const drawRackSteps = (prng: Prng, durationMs: number): Step[] =>
+const drawRackSteps = (prng: Prng, durationMs: number): SwarmStep[] =>
   RACK_STEPS.filter(() => prng.chance(0.6)).map((kind) => ({
     kind,
     atMs: prng.integer(0, durationMs),
     lastsMs: prng.pick([400, 2_500]),
-    node: prng.pick<Step['node']>(['leader', 'controller', prng.integer(0, 6)]),
+    node: prng.pick<SwarmStep['node']>(['leader', 'controller', prng.integer(0, 6)]),
     seed: prng.uint32(),
   }));
 
@@ -352,8 +352,8 @@ export const drawPreferredRacks = (prng: Prng): string =>
   prng.shuffled(RACKS).slice(0, prng.integer(1, 2)).join();
 
 /** Plans faults of the object store, and faults that hit a node during an upload or a garbage collection. */
-function drawStoreSteps(prng: Prng, durationMs: number): Step[] {
-  const draw = (kinds: readonly StepKind[]): Step => ({
+function drawStoreSteps(prng: Prng, durationMs: number): SwarmStep[] {
+  const draw = (kinds: readonly StepKind[]): SwarmStep => ({
     kind: prng.pick(kinds),
     atMs: prng.integer(0, durationMs),
     lastsMs: Math.round(prng.pick([100, 500, 2_000]) * prng.between(0.5, 1.5)),

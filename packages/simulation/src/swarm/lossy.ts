@@ -4,16 +4,16 @@ import type { Producer } from '@relevo/client';
 import { checkLosses, isLostUncleanly } from '../checkers/losses.ts';
 import type { LossySend } from '../checkers/losses.ts';
 import { compareReplicas } from '../checkers/replica-checker.ts';
-import { check, report } from '../cluster/run.ts';
-import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
+import { assertInRun, failOnAnomalies } from '../cluster/run.ts';
+import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { RewindingReader } from '../workloads/rewinding-reader.ts';
-import { repeat } from '../workloads/rig.ts';
-import type { Swarm } from './steps/step-context.ts';
+import { repeatUntilStopped } from '../workloads/rig.ts';
+import type { SwarmContext } from './steps/step-context.ts';
 import { isDamage } from './swarm-plan.ts';
 
 export const LOSSY_TOPIC = 'lossy';
 
-export async function startLossy(swarm: Swarm): Promise<() => Promise<void>> {
+export async function startLossyWorkload(swarm: SwarmContext): Promise<() => Promise<void>> {
   const { world, plan, cluster, client } = swarm;
   const prng = world.prng.split('lossy');
   // No unclean elections in runs with disk damage, which could hit the only remaining copy.
@@ -45,7 +45,10 @@ export async function startLossy(swarm: Swarm): Promise<() => Promise<void>> {
       const isKnown =
         checker.isCommitted(at, receipt.offset) ||
         isLostUncleanly(checker.uncleanElections(at), receipt);
-      check(acks === 'leader' || isKnown, `P6: "${sent.value}" is acknowledged, but not committed`);
+      assertInRun(
+        acks === 'leader' || isKnown,
+        `P6: "${sent.value}" is acknowledged, but not committed`,
+      );
     } catch (error) {
       if (!(error instanceof RelevoError)) throw error;
       sent.outcome = error.outcomeUnknown ? 'unknown' : 'failed';
@@ -57,9 +60,9 @@ export async function startLossy(swarm: Swarm): Promise<() => Promise<void>> {
     const producer = client.producer({
       acks,
       lingerMs: 0,
-      deliveryTimeoutMs: prng.pick([2_000, WITHIN_MS]),
+      deliveryTimeoutMs: prng.pick([2_000, LIVENESS_TIMEOUT_MS]),
     });
-    return repeat(async () => {
+    return repeatUntilStopped(async () => {
       const sent = send(producer, acks);
       // The acks=1 producer is not idempotent, so it keeps the order by sending one at a time.
       if (acks === 'leader') await sent;
@@ -70,7 +73,7 @@ export async function startLossy(swarm: Swarm): Promise<() => Promise<void>> {
   return async () => {
     await Promise.all(stops.map((stop) => stop()));
     await Promise.all(unsettled);
-    await cluster.untilWhole();
+    await cluster.untilFullyHealthy();
     await cluster.until(() => {
       const led = cluster.leaderOf(`${LOSSY_TOPIC}-0`);
       return led !== undefined && led.highWatermark === led.logEndOffset
@@ -81,7 +84,7 @@ export async function startLossy(swarm: Swarm): Promise<() => Promise<void>> {
     const leaderEpoch = cluster.partitions(LOSSY_TOPIC)[0]?.leaderEpoch ?? -1;
     const { truncations } = reader;
     const replicas = cluster.intactReplicas(`${LOSSY_TOPIC}-0`);
-    report([
+    failOnAnomalies([
       ...checkLosses({
         sends,
         log,

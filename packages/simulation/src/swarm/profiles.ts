@@ -1,14 +1,14 @@
 /** A profile lists the faults, workloads and cluster layouts from which a seed's random plan is chosen. */
 import {
-  DAMAGE,
+  DAMAGE_FAULTS,
   DISK_FAULTS,
-  LAYOUTS,
+  CLUSTER_LAYOUTS,
   NETWORK_FAULTS,
-  OPERATIONS,
+  ADMIN_OPERATIONS,
   PROCESS_FAULTS,
   RACK_STEPS,
 } from './swarm-plan.ts';
-import type { Layout, StepKind, WorkloadName } from './swarm-plan.ts';
+import type { ClusterLayout, StepKind, WorkloadName } from './swarm-plan.ts';
 
 export type ProfileName =
   | 'mixed'
@@ -69,13 +69,13 @@ export interface Profile {
   /** Whether the final checks also cover damaged disks, and require a clean shutdown of all nodes. Default: false. */
   readonly isInspected?: boolean;
   /** The cluster layouts to pick from. Default: all, with the smallest picked most often. */
-  readonly layouts?: readonly Layout[];
+  readonly layouts?: readonly ClusterLayout[];
   /** How long the workloads run. Default: a few seconds. */
   readonly durationMs?: number;
 }
 
 const OUTAGES = [...PROCESS_FAULTS, ...NETWORK_FAULTS];
-const ALL = [...OUTAGES, ...DISK_FAULTS, ...DAMAGE, ...OPERATIONS];
+const ALL = [...OUTAGES, ...DISK_FAULTS, ...DAMAGE_FAULTS, ...ADMIN_OPERATIONS];
 const TOPIC_CHANGES = ['create', 'delete', 'grow', 'alter'] as const;
 const RECORDS = { sdk: 1, kafka: 0.3, plain: 0.15, probes: 0.5 };
 
@@ -158,7 +158,7 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
   },
   disks: {
     description: 'records on slow, full, failing and damaged disks',
-    kinds: [...DISK_FAULTS, ...DAMAGE, 'powerCut', 'powerCutAll'],
+    kinds: [...DISK_FAULTS, ...DAMAGE_FAULTS, 'powerCut', 'powerCutAll'],
     workloads: RECORDS,
   },
   descriptors: {
@@ -175,7 +175,7 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     workloads: { ...RECORDS, compaction: 0.2, groups: 0.1, transactions: 0.1, queues: 0.1 },
     settled: 0.5,
     moves: 0.2,
-    layouts: LAYOUTS.slice(0, 2),
+    layouts: CLUSTER_LAYOUTS.slice(0, 2),
   },
   tails: {
     description: 'all faults, while the latest records are only in memory and in the journal',
@@ -183,11 +183,19 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     workloads: { ...RECORDS, compaction: 0.05, transactions: 0.04, receipts: 0.1, lossy: 0.2 },
     settled: 1,
     moves: 0.1,
-    layouts: LAYOUTS.slice(0, 1),
+    layouts: CLUSTER_LAYOUTS.slice(0, 1),
   },
   minority: {
     description: 'records with five replicas, while two nodes are damaged',
-    kinds: [...DAMAGE, 'damagedRestart', 'kill', 'powerCut', 'powerCutAll', 'isolate', 'slowDisk'],
+    kinds: [
+      ...DAMAGE_FAULTS,
+      'damagedRestart',
+      'kill',
+      'powerCut',
+      'powerCutAll',
+      'isolate',
+      'slowDisk',
+    ],
     workloads: RECORDS,
     damagesTwo: true,
   },
@@ -198,7 +206,7 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
   },
   admin: {
     description: 'admin operations, while nodes fail',
-    kinds: [...OPERATIONS, 'powerCut', 'pause', 'isolate'],
+    kinds: [...ADMIN_OPERATIONS, 'powerCut', 'pause', 'isolate'],
     workloads: RECORDS,
   },
   upgrades: {
@@ -206,7 +214,7 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
       'a rolling upgrade from the data directories of an earlier version, while nodes fail',
     // No fault may destroy data, because one topic in the old data directories has a single
     // replica.
-    kinds: [...OUTAGES, ...DISK_FAULTS, ...OPERATIONS],
+    kinds: [...OUTAGES, ...DISK_FAULTS, ...ADMIN_OPERATIONS],
     workloads: RECORDS,
     isUpgrade: true,
   },
@@ -254,7 +262,7 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
       ...Array<StepKind>(4).fill('stalledMetadata'),
     ],
     workloads: { security: 1, sdk: 0.2 },
-    layouts: LAYOUTS.slice(0, 3),
+    layouts: CLUSTER_LAYOUTS.slice(0, 3),
   },
   mqtt: {
     description: 'MQTT devices under all faults',
@@ -285,7 +293,11 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
       undo: 0.1,
     },
     moves: 0.25,
-    layouts: [...LAYOUTS.slice(0, 1), ...LAYOUTS.slice(0, 1), ...LAYOUTS.slice(0, 3)],
+    layouts: [
+      ...CLUSTER_LAYOUTS.slice(0, 1),
+      ...CLUSTER_LAYOUTS.slice(0, 1),
+      ...CLUSTER_LAYOUTS.slice(0, 3),
+    ],
   },
   zones: ZONES,
   regions: {
@@ -307,7 +319,7 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     ],
     workloads: { archive: 0.25, probes: 0.1 },
     hasSites: true,
-    layouts: LAYOUTS.slice(0, 1),
+    layouts: CLUSTER_LAYOUTS.slice(0, 1),
   },
   hostile: {
     description: 'records of all kinds of clients, while a disk is damaged and topics change',
@@ -316,7 +328,7 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
       'isolate',
       'oneWay',
       ...DISK_FAULTS,
-      ...DAMAGE,
+      ...DAMAGE_FAULTS,
       ...TOPIC_CHANGES,
       'addBroker',
     ],
@@ -328,7 +340,7 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
     kinds: [...OUTAGES, ...DISK_FAULTS, 'failingReads', 'electLeaders', 'rollingRestart'],
     workloads: { quiet: 1, probes: 0.1, archive: 0.03 },
     moves: 0.1,
-    layouts: LAYOUTS.slice(0, 1),
+    layouts: CLUSTER_LAYOUTS.slice(0, 1),
   },
   addresses: {
     description: "nodes return at new addresses or at each other's, while DNS is stale",
@@ -342,7 +354,11 @@ export const PROFILES: Readonly<Record<ProfileName, Profile>> = {
       queues: 0.03,
     },
     changesAddresses: true,
-    layouts: [...LAYOUTS.slice(0, 1), ...LAYOUTS.slice(0, 1), ...LAYOUTS.slice(0, 3)],
+    layouts: [
+      ...CLUSTER_LAYOUTS.slice(0, 1),
+      ...CLUSTER_LAYOUTS.slice(0, 1),
+      ...CLUSTER_LAYOUTS.slice(0, 3),
+    ],
   },
   idle: {
     description: 'five minutes without load or faults',

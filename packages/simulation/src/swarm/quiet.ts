@@ -1,19 +1,19 @@
 /** A workload whose replicas are so idle that they close their files, and a fault that damages those closed files. */
 import type { Partition } from '@relevo/replicas/partition';
 import { hasClosedFiles, replicasOn } from '../checkers/quiet-checker.ts';
-import { QUIET_INJURIES, injureQuiet } from '../faults/quiet-injuries.ts';
-import { repeat } from '../workloads/rig.ts';
+import { IDLE_REPLICA_DAMAGE, damageIdleReplica } from '../faults/quiet-injuries.ts';
+import { repeatUntilStopped } from '../workloads/rig.ts';
 import { WrittenTopic } from '../workloads/written-topic.ts';
-import type { Action, Swarm } from './steps/step-context.ts';
+import type { StepAction, SwarmContext } from './steps/step-context.ts';
 
 const TOPIC = 'quiet';
 const PARTITIONS = 3;
 
-const replicasOf = ({ cluster }: Swarm, id: number): Partition[] =>
+const replicasOf = ({ cluster }: SwarmContext, id: number): Partition[] =>
   replicasOn(cluster, id).filter(({ topic }) => topic === TOPIC);
 
 /** Starts a workload that is mostly idle. Resolves when all its replicas have closed their files. */
-export async function startQuiet(swarm: Swarm): Promise<() => Promise<void>> {
+export async function startIdleWorkload(swarm: SwarmContext): Promise<() => Promise<void>> {
   const { world, cluster } = swarm;
   const prng = world.prng.split('quiet');
   const topic = await WrittenTopic.create(swarm, {
@@ -30,7 +30,7 @@ export async function startQuiet(swarm: Swarm): Promise<() => Promise<void>> {
     Promise.all(topic.partitions.map((each) => topic.write(each, prng.pick([0, 500, 35_000]))));
   for (let left = prng.integer(1, 4); left > 0; left--) await writeToAll();
   await untilEach(swarm, 'close its files', ({ log }) => log.needsCheck);
-  const stop = repeat(async () => {
+  const stop = repeatUntilStopped(async () => {
     await world.sleep(prng.between(100, 1_500));
     const partition = prng.pick(topic.partitions);
     await (prng.chance(0.7) ? topic.write(partition) : topic.read(partition));
@@ -39,21 +39,31 @@ export async function startQuiet(swarm: Swarm): Promise<() => Promise<void>> {
     await stop();
     await writeToAll();
     await topic.readAll();
-    await cluster.untilWhole();
+    await cluster.untilFullyHealthy();
     await untilEach(swarm, 'fall quiet', ({ isAwake }) => !isAwake);
   };
 }
 
-export const damageQuietReplica: Action = async (context) => {
+export const damageQuietReplica: StepAction = async (context) => {
   const { cluster, id, prng } = context;
   const quiet = replicasOf(context, id).filter(hasClosedFiles);
   if (quiet.length === 0) return 'skipped';
-  const isDone = injureQuiet(cluster, id, prng.pick(quiet), prng.pick(QUIET_INJURIES), prng);
+  const isDone = damageIdleReplica(
+    cluster,
+    id,
+    prng.pick(quiet),
+    prng.pick(IDLE_REPLICA_DAMAGE),
+    prng,
+  );
   return isDone ? undefined : 'skipped';
 };
 
 /** Waits until `holds` has been true once for each replica. It may never be true for all at the same time. */
-function untilEach(swarm: Swarm, what: string, holds: (one: Partition) => boolean): Promise<void> {
+function untilEach(
+  swarm: SwarmContext,
+  what: string,
+  holds: (one: Partition) => boolean,
+): Promise<void> {
   const done = new Set<Partition>();
   return swarm.cluster.until(() =>
     swarm.cluster.members.flatMap((id) =>

@@ -7,9 +7,9 @@
 import { defined } from '@relevo/base/assert';
 import { RelevoError } from '@relevo/client';
 import type { Producer, ReceiptCheck, ReceiptVerdict } from '@relevo/client';
-import { formatToken, parseToken } from '@relevo/record/receipt-token';
-import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
-import type { Swarm } from './steps/step-context.ts';
+import { formatReceiptToken, parseReceiptToken } from '@relevo/record/receipt-token';
+import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
+import type { SwarmContext } from './steps/step-context.ts';
 
 const RECEIPTS_TOPIC = 'signed';
 const REPLICAS = 3;
@@ -24,16 +24,16 @@ const ALLOWED: Readonly<Record<'true' | 'replaced' | 'false', readonly ReceiptVe
   false: ['lost', 'unknown'],
 };
 
-export class Receipts {
-  readonly #swarm: Swarm;
+export class ReceiptWorkload {
+  readonly #swarm: SwarmContext;
   readonly #tokens: string[] = [];
   readonly #producer: Producer;
 
-  constructor(swarm: Swarm) {
+  constructor(swarm: SwarmContext) {
     this.#swarm = swarm;
     this.#producer = swarm.client.producer({
       receiptTokens: true,
-      deliveryTimeoutMs: 2 * WITHIN_MS,
+      deliveryTimeoutMs: 2 * LIVENESS_TIMEOUT_MS,
     });
   }
 
@@ -53,12 +53,12 @@ export class Receipts {
   }
 
   async verifyLatest(): Promise<void> {
-    await verify(this.#swarm, { kept: this.#tokens.slice(-LATEST) });
+    await verifyReceipts(this.#swarm, { kept: this.#tokens.slice(-LATEST) });
     await this.#swarm.world.sleep(PAUSE_MS);
   }
 
   verifyAll(): Promise<void> {
-    return verifyAtEnd(this.#swarm, { kept: this.#tokens });
+    return verifyReceiptsUntilFinal(this.#swarm, { kept: this.#tokens });
   }
 }
 
@@ -70,8 +70,8 @@ interface Tokens {
 }
 
 /** Verifies receipts. Returns the first result that is not final yet, and throws if one is wrong. */
-export async function verify(
-  { client, cluster, world }: Swarm,
+export async function verifyReceipts(
+  { client, cluster, world }: SwarmContext,
   { kept, replaced }: Tokens,
 ): Promise<ReceiptCheck | 'no answer' | undefined> {
   const claims = [
@@ -104,11 +104,11 @@ export async function verify(
 }
 
 /** Verifies receipts until all results are final. An attempt may find damage, which must be repaired first. */
-export async function verifyAtEnd(swarm: Swarm, tokens: Tokens): Promise<void> {
+export async function verifyReceiptsUntilFinal(swarm: SwarmContext, tokens: Tokens): Promise<void> {
   const { world } = swarm;
-  const endMs = world.nowMs + WITHIN_MS;
+  const endMs = world.nowMs + LIVENESS_TIMEOUT_MS;
   for (;;) {
-    const open = await verify(swarm, tokens);
+    const open = await verifyReceipts(swarm, tokens);
     if (open === undefined) return;
     if (world.nowMs > endMs) throw new Error(`receipts: not confirmed: ${JSON.stringify(open)}`);
     await world.sleep(5 * PAUSE_MS);
@@ -121,6 +121,6 @@ const copiesIn = ({ replicas }: ReceiptCheck, isCompacted: boolean): number =>
 
 /** Forges a receipt token: it has the same offset, but a wrong record checksum. */
 function forged(token: string): string {
-  const claim = defined(parseToken(token), 'a valid token');
-  return formatToken({ ...claim, recordCrc: (claim.recordCrc ^ 1) >>> 0 });
+  const claim = defined(parseReceiptToken(token), 'a valid token');
+  return formatReceiptToken({ ...claim, recordCrc: (claim.recordCrc ^ 1) >>> 0 });
 }

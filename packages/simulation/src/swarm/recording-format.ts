@@ -1,5 +1,5 @@
 /** A cluster as an earlier version has left it on disk. */
-export interface Place {
+export interface RecordedCluster {
   readonly topic: string;
   readonly partition: number;
   readonly offset: number | undefined;
@@ -10,9 +10,9 @@ export interface Recording {
   readonly commit: string;
   /** `broker-1/orders-0/…` → content in base64. */
   readonly files: Readonly<Record<string, string>>;
-  readonly records: readonly (Place & { readonly value: string | null })[];
+  readonly records: readonly (RecordedCluster & { readonly value: string | null })[];
   /** The offsets of the group `readers`. */
-  readonly committed?: readonly Place[];
+  readonly committed?: readonly RecordedCluster[];
   /** True if the saved data has transactions. All nodes then start as the current version, which supports them. */
   readonly hasDelivery?: boolean;
 }

@@ -4,18 +4,18 @@
  */
 import { Buffer } from 'node:buffer';
 import { parentOf } from '@relevo/log/files/checkpoint-file';
-import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
+import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import type { World } from '../world/world.ts';
-import type { Place, Recording } from './recording-format.ts';
-import { liftLimits } from './steps/moves.ts';
-import { crash } from './steps/process-faults.ts';
-import type { Swarm } from './steps/step-context.ts';
+import type { RecordedCluster, Recording } from './recording-format.ts';
+import { keepRemovingThrottles } from './steps/moves.ts';
+import { crashAndRestart } from './steps/process-faults.ts';
+import type { SwarmContext } from './steps/step-context.ts';
 import type { SwarmCluster } from './swarm-cluster.ts';
 
 const GROUP = 'readers';
 
 /** Writes the saved data directories of an earlier release to the nodes' simulated disks, and syncs them. */
-export function unpack(world: World, recording: Recording, cluster: SwarmCluster): void {
+export function unpackRecording(world: World, recording: Recording, cluster: SwarmCluster): void {
   const { commit, files, hasDelivery } = recording;
   world.note('phase', 'scenario', `the data directories are from commit ${commit}`);
   if (hasDelivery === true) cluster.outdated.clear();
@@ -36,13 +36,13 @@ export function unpack(world: World, recording: Recording, cluster: SwarmCluster
 }
 
 /** Cuts the power of some nodes, up to twice, in the first moments after their start. */
-export async function disturbFirstStart(world: World, cluster: SwarmCluster): Promise<void> {
+export async function cutPowerDuringFirstStart(world: World, cluster: SwarmCluster): Promise<void> {
   const cuts = cluster.voters.map(async (id) => {
     const prng = world.prng.split(`first start/${id}`);
     const wait = (): Promise<void> => world.sleep(prng.exponential(50));
     for (let left = prng.integer(0, 2); left > 0; left--) {
       await world.sleep(prng.exponential(prng.pick([1, 20, 300])));
-      await crash({ cluster, id, wait }, { unsynced: 'lose' });
+      await crashAndRestart({ cluster, id, wait }, { unsynced: 'lose' });
     }
   });
   await Promise.all(cuts);
@@ -50,15 +50,15 @@ export async function disturbFirstStart(world: World, cluster: SwarmCluster): Pr
 }
 
 /** Lets any throttled reassignment in an earlier release's saved data finish, by removing its throttle. */
-export async function finishRecordedMoves(swarm: Swarm): Promise<void> {
-  const stopLifting = liftLimits(swarm);
-  await swarm.cluster.untilWhole();
+export async function finishRecordedMoves(swarm: SwarmContext): Promise<void> {
+  const stopLifting = keepRemovingThrottles(swarm);
+  await swarm.cluster.untilFullyHealthy();
   await stopLifting();
 }
 
 /** Rejects unless the cluster returns the recorded records and offsets. */
 export async function checkRecording(
-  { world, client }: Swarm,
+  { world, client }: SwarmContext,
   recording: Recording,
 ): Promise<void> {
   const missing = new Map(recording.records.map((record) => [placeOf(record), record.value]));
@@ -72,11 +72,12 @@ export async function checkRecording(
       if (missing.size === 0) return;
     }
   };
-  await world.within('upgrade: all recorded records are read', WITHIN_MS, read());
+  await world.within('upgrade: all recorded records are read', LIVENESS_TIMEOUT_MS, read());
   if (recording.committed === undefined) return;
   const found = (await client.admin.describeGroup(GROUP)).partitions.map(placeOf);
   if (found.join() !== recording.committed.map(placeOf).join())
     throw new Error(`upgrade: the group ${GROUP} has other offsets now: ${found.join(', ')}`);
 }
 
-const placeOf = ({ topic, partition, offset }: Place): string => `${topic}-${partition}@${offset}`;
+const placeOf = ({ topic, partition, offset }: RecordedCluster): string =>
+  `${topic}-${partition}@${offset}`;

@@ -1,22 +1,22 @@
 /** Writes and reads the plan's topics with the SDK, with Kafka clients and with raw gRPC calls, and checks them. */
 import { partitionName } from '@relevo/base/ids';
 import { compareReplicas, logBatches } from '../checkers/replica-checker.ts';
-import { report } from '../cluster/run.ts';
-import { WITHIN_MS, hostOf } from '../cluster/simulated-cluster.ts';
-import { checkTidy } from '../workloads/check-tidy.ts';
+import { failOnAnomalies } from '../cluster/run.ts';
+import { LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
+import { checkTopicCleanup } from '../workloads/check-tidy.ts';
 import { PlainReader } from '../workloads/plain-reader.ts';
-import { Topics } from '../workloads/topics.ts';
-import type { Extent, Topic } from '../workloads/topics.ts';
-import type { Swarm } from './steps/step-context.ts';
-import type { Finish } from './workloads.ts';
+import { TopicsWorkload } from '../workloads/topics.ts';
+import type { PartitionRange, Topic } from '../workloads/topics.ts';
+import type { SwarmContext } from './steps/step-context.ts';
+import type { FinishWorkload } from './workloads.ts';
 
 export function topicsOf({
   world,
   plan,
   cluster,
   client,
-}: Pick<Swarm, 'world' | 'plan' | 'cluster' | 'client'>): Topics {
-  return new Topics({
+}: Pick<SwarmContext, 'world' | 'plan' | 'cluster' | 'client'>): TopicsWorkload {
+  return new TopicsWorkload({
     world,
     client,
     prng: world.prng.split('topics'),
@@ -25,7 +25,7 @@ export function topicsOf({
       producers: plan.workloads.includes('sdk') ? plan.load.producers : 0,
     },
     kafka: plan.workloads.includes('kafka') ? { producers: 1 } : undefined,
-    mayBeDamaged: () => cluster.damage.injured.size > 0,
+    mayBeDamaged: () => cluster.damage.corruptedNodes.size > 0,
     onAck: ({ name, topicId, isBeingDeleted }, { partition, offset }) => {
       const place = `${partitionName(name, partition)}@${offset}`;
       if (
@@ -37,7 +37,7 @@ export function topicsOf({
   });
 }
 
-export async function startRecords(swarm: Swarm): Promise<Finish> {
+export async function startRecordWorkload(swarm: SwarmContext): Promise<FinishWorkload> {
   const { world, plan, cluster, client, topics } = swarm;
   for (const { replicationFactor = 3, ...topic } of plan.topics)
     await topics.create({ ...topic, replicationFactor: Math.min(plan.brokers, replicationFactor) });
@@ -53,20 +53,20 @@ export async function startRecords(swarm: Swarm): Promise<Finish> {
   return async () => {
     await world.within(
       'every send has an outcome',
-      plan.load.deliveryTimeoutMs + WITHIN_MS,
+      plan.load.deliveryTimeoutMs + LIVENESS_TIMEOUT_MS,
       topics.stop(),
     );
     await plain?.stop();
     const extents = await topics.check(plain && ((topic) => plain.readAll(topic)));
     // The reads may have uncovered damage, so wait for its repair.
-    await cluster.untilWhole();
+    await cluster.untilFullyHealthy();
     for (const [topic, all] of extents)
-      report(all.flatMap((extent) => differences(swarm, topic, extent)));
+      failOnAnomalies(all.flatMap((extent) => differences(swarm, topic, extent)));
     const replicas = cluster.members
-      .filter((id) => plan.isInspected === true || !cluster.damage.injured.has(id))
+      .filter((id) => plan.isInspected === true || !cluster.damage.corruptedNodes.has(id))
       .map((id) => cluster.replica(id));
     const isLogged = (id: number, directory: string): boolean =>
-      cluster.damage.injured.has(id) &&
+      cluster.damage.corruptedNodes.has(id) &&
       cluster.monitor.lines.kept.has(`${hostOf(id)} ${directory}`);
     for (const { id: topicId, deletion } of cluster.image.hiddenTopics.values()) {
       if (!topics.deletedIds.has(topicId)) continue;
@@ -75,7 +75,7 @@ export async function startRecords(swarm: Swarm): Promise<Finish> {
         if (!cluster.image.deletedTopics.has(topicId)) throw error;
       });
     }
-    await checkTidy(world, {
+    await checkTopicCleanup(world, {
       topics,
       client,
       replicas,
@@ -86,9 +86,9 @@ export async function startRecords(swarm: Swarm): Promise<Finish> {
 }
 
 function differences(
-  { cluster }: Swarm,
+  { cluster }: SwarmContext,
   topic: Topic,
-  { partition, start, end }: Extent,
+  { partition, start, end }: PartitionRange,
 ): string[] {
   const stored = cluster.image.topicsByName.get(topic.name)?.storageName ?? topic.name;
   const name = partitionName(stored, partition);

@@ -1,23 +1,23 @@
 /** The workload `security`: users write, read and work on one topic, while an operator revokes and grants their access. */
 import { defined } from '@relevo/base/assert';
-import { Revocations } from '../checkers/revocations.ts';
-import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
-import { repeat } from '../workloads/rig.ts';
-import { Operator } from '../workloads/security/operator.ts';
-import { GUARDED as topic, STALE_MS } from '../workloads/security/secure-listeners.ts';
-import { WAYS, runClients } from '../workloads/security/user-clients.ts';
-import type { Way } from '../workloads/security/user-clients.ts';
-import { bootActor, stageOf } from '../workloads/stage.ts';
-import type { Swarm } from './steps/step-context.ts';
+import { RevocationChecker } from '../checkers/revocations.ts';
+import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
+import { repeatUntilStopped } from '../workloads/rig.ts';
+import { SecurityOperator } from '../workloads/security/operator.ts';
+import { GUARDED_RESOURCE as topic, STALE_MS } from '../workloads/security/secure-listeners.ts';
+import { PERMISSIONS_BY_ACCESS, runClients } from '../workloads/security/user-clients.ts';
+import type { AccessKind } from '../workloads/security/user-clients.ts';
+import { bootActor, createWorkloadContext } from '../workloads/stage.ts';
+import type { SwarmContext } from './steps/step-context.ts';
 
 const USERS = ['ann', 'bob'];
 /** The extra time that a revocation may take, for the interval of the nodes' session checks and for clock drift. */
 const SLACK_MS = 300;
 
-export async function startSecurity(swarm: Swarm): Promise<() => Promise<void>> {
+export async function startSecurityWorkload(swarm: SwarmContext): Promise<() => Promise<void>> {
   const { world, cluster, client } = swarm;
   const prng = world.prng.split('security');
-  const model = new Revocations(STALE_MS + SLACK_MS);
+  const model = new RevocationChecker(STALE_MS + SLACK_MS);
   cluster.monitor.imageListeners.add((id, image) => model.applied(id, image, world.nowMs));
   const stamp = (): number =>
     model.effective(
@@ -27,7 +27,7 @@ export async function startSecurity(swarm: Swarm): Promise<() => Promise<void>> 
   // Accept timestamps in the future, because faults make the wall clocks jump.
   const config = { 'message.timestamp.after.max.ms': Number.MAX_SAFE_INTEGER };
   await client.admin.createTopic({ topic, partitions: 1, config });
-  const operator = new Operator(swarm, model);
+  const operator = new SecurityOperator(swarm, model);
   await operator.connect();
   for (const user of USERS) await operator.grantAll(user, prng);
 
@@ -36,33 +36,34 @@ export async function startSecurity(swarm: Swarm): Promise<() => Promise<void>> 
   /** Runs a user's clients. After a password change, they keep using the old password for a while. */
   const runUser = async (username: string): Promise<void> => {
     const account = { username, password: defined(operator.passwords.get(username), 'a password') };
-    const onServed = (way: Way, since: number): void => {
+    const onServed = (way: AccessKind, since: number): void => {
       world.count(`checked: ${way} of a user`);
       served.add(`${username} ${way} ${since}`);
-      if (model.allows(account, WAYS[way], since)) return;
+      if (model.allows(account, PERMISSIONS_BY_ACCESS[way], since)) return;
       world.fail(
         new Error(
           `A1: the ${way} of ${username} with ${account.password} is served after version ${since} has taken effect`,
         ),
       );
     };
-    bootActor({ stage: stageOf(world, cluster.bootstrap), name: username, prng }, (actor) =>
-      runClients({ ...actor, account, stamp, onServed }),
+    bootActor(
+      { stage: createWorkloadContext(world, cluster.bootstrap), name: username, prng },
+      (actor) => runClients({ ...actor, account, stamp, onServed }),
     );
     while (!isOver && operator.passwords.get(username) === account.password) await world.sleep(50);
     if (!isOver) await world.sleep(prng.pick([300, 2 * STALE_MS]));
     await world.process(username).kill({ unsynced: 'keep' });
   };
-  const producer = client.producer({ deliveryTimeoutMs: 2 * WITHIN_MS });
+  const producer = client.producer({ deliveryTimeoutMs: 2 * LIVENESS_TIMEOUT_MS });
   const stops = [
-    ...USERS.map((user) => repeat(() => runUser(user))),
-    repeat(async () => {
+    ...USERS.map((user) => repeatUntilStopped(() => runUser(user))),
+    repeatUntilStopped(async () => {
       await producer.send({ topic, value: String(stamp()) });
       world.tally.acknowledged++;
       await world.sleep(80);
     }),
   ];
-  const stopChanges = repeat(async () => {
+  const stopChanges = repeatUntilStopped(async () => {
     await world.sleep(prng.exponential(150));
     await operator[prng.chance(0.6) ? 'revoke' : 'grantAll'](prng.pick(USERS), prng);
   });
@@ -72,7 +73,7 @@ export async function startSecurity(swarm: Swarm): Promise<() => Promise<void>> 
     for (const user of USERS) await operator.grantAll(user, prng);
     await cluster.until(() =>
       USERS.flatMap((user) =>
-        Object.keys(WAYS)
+        Object.keys(PERMISSIONS_BY_ACCESS)
           .filter((way) => !served.has(`${user} ${way} ${model.latest}`))
           .map((way) => `the ${way} of ${user} has all rights, but is not served`),
       ),

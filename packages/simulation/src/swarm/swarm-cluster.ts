@@ -33,7 +33,7 @@ export class SwarmCluster extends CheckedCluster {
   /** Where clients connect first. */
   readonly bootstrap: readonly string[];
   /** The id of an extra broker, which stays off until an admin operation adds it to the cluster. */
-  readonly spare: number;
+  readonly spareBroker: number;
   /** A node that runs only after it was added as a voter. It exists if the plan changes the voters. */
   readonly spareVoter: number;
   /** The nodes that start as an older version. */
@@ -43,7 +43,7 @@ export class SwarmCluster extends CheckedCluster {
   /** The ids of dead brokers whose return a partition is waiting for, according to the brokers' log messages. */
   readonly requested: Set<number> = new Set();
   /** The partitions whose reassignment call had an unknown outcome, so that it may have left a throttle behind. */
-  readonly unsureLimits: Set<string> = new Set();
+  readonly possiblyThrottled: Set<string> = new Set();
   /** By node: until when it may exit because its disk was full or returned errors. */
   readonly failingUntilMs: Map<number, number> = new Map();
   /** The checker of the object store, or undefined if the cluster has no store. */
@@ -89,10 +89,10 @@ export class SwarmCluster extends CheckedCluster {
       ...plan.settings,
     };
     this.bootstrap = ids.slice(0, plan.brokers).map((id) => this.addressOf(id));
-    this.spare = plan.nodes;
+    this.spareBroker = plan.nodes;
     this.spareVoter = plan.nodes + 1;
     this.outdated = new Set(plan.steps.some(({ kind }) => kind === 'rollingUpgrade') ? ids : []);
-    this.absent.add(this.spare).add(this.spareVoter);
+    this.absent.add(this.spareBroker).add(this.spareVoter);
     if (plan.rackDistanceMs !== undefined) {
       world.readerRacks = RACKS;
       this.#racks = new RackChecker(this, { minRacks: MIN_RACKS, rackOf });
@@ -115,10 +115,10 @@ export class SwarmCluster extends CheckedCluster {
     super.boot(id);
   }
 
-  override unhealthy(options: { needsPreferredLeaders?: boolean } = {}): string[] {
+  override healthProblems(options: { needsPreferredLeaders?: boolean } = {}): string[] {
     const racks = options.needsPreferredLeaders === true ? this.#racks : undefined;
     const misplaced = racks?.misplacedLeaders(this.#settings['leader.preferred.racks'] ?? '') ?? [];
-    return [...super.unhealthy(options), ...misplaced];
+    return [...super.healthProblems(options), ...misplaced];
   }
 
   /** Starts a broker that was `dead`. */
@@ -151,7 +151,7 @@ export class SwarmCluster extends CheckedCluster {
     for (const id of this.outdated) {
       this.outdated.delete(id);
       await this.keepDown(id, () => this.terminate(id));
-      await this.untilWhole();
+      await this.untilFullyHealthy();
     }
   }
 
@@ -161,17 +161,18 @@ export class SwarmCluster extends CheckedCluster {
     return this.until(() =>
       levelOf(this.image.features, METADATA_VERSION) < wanted
         ? [`${METADATA_VERSION} is below ${wanted}`]
-        : this.unhealthy(),
+        : this.healthProblems(),
     );
   }
 
   protected override settingsOf(id: number): Readonly<Record<string, string>> {
-    const isBroker = id < this.#plan.brokers || id === this.spare;
+    const isBroker = id < this.#plan.brokers || id === this.spareBroker;
     const isOnlyVoter = !isBroker && this.voters.includes(id);
     const { steps } = this.#plan;
     // The extra broker may get the controller role only when no node runs the old version any more.
     const mayJoin = this.outdated.size === 0;
-    const isHeir = id === this.spare && mayJoin && steps.some(({ kind }) => isDecommission(kind));
+    const isHeir =
+      id === this.spareBroker && mayJoin && steps.some(({ kind }) => isDecommission(kind));
     return {
       ...this.#settings,
       ...(this.#racks && { 'broker.rack': rackOf(id) }),

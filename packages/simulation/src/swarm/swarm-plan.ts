@@ -30,7 +30,7 @@ export const NETWORK_FAULTS = [
 export const DISK_FAULTS = ['slowDisk', 'hungDisk', 'fullDisk'] as const;
 export const STORE_FAULTS = ['storeOutage', 'flakyStore', 'garbledReads'] as const;
 /** The faults that destroy data. A run limits them to so few nodes that an intact copy always remains. */
-export const DAMAGE = [
+export const DAMAGE_FAULTS = [
   'bitFlip',
   'zeroedSector',
   'lostTail',
@@ -43,7 +43,7 @@ export const DAMAGE = [
   'failingReads',
   'failingWrites',
 ] as const;
-export const OPERATIONS = [
+export const ADMIN_OPERATIONS = [
   'create',
   'delete',
   'recreate',
@@ -112,12 +112,12 @@ export type ProcessFault = (typeof PROCESS_FAULTS)[number];
 export type NetworkFault = (typeof NETWORK_FAULTS)[number] | 'stalledMetadata';
 export type DiskFault =
   | (typeof DISK_FAULTS)[number]
-  | (typeof DAMAGE)[number]
+  | (typeof DAMAGE_FAULTS)[number]
   | 'damagedRestart'
   | 'quietDamage'
   | 'failingOpens';
 export type StoreFault = (typeof STORE_FAULTS)[number];
-export type Operation = (typeof OPERATIONS)[number];
+export type AdminOperation = (typeof ADMIN_OPERATIONS)[number];
 export type VoterChange = (typeof VOTER_CHANGES)[number];
 export type MoveStep = (typeof MOVE_STEPS)[number];
 export type BalancerStep = (typeof BALANCER_STEPS)[number];
@@ -128,7 +128,7 @@ export type StepKind =
   | NetworkFault
   | DiskFault
   | StoreFault
-  | Operation
+  | AdminOperation
   | VoterChange
   | MoveStep
   | BalancerStep
@@ -137,7 +137,7 @@ export type Trigger = (typeof TRIGGERS)[number];
 export type WorkloadName = (typeof WORKLOADS)[number];
 
 /** A fault or an admin operation. Steps may overlap. */
-export interface Step {
+export interface SwarmStep {
   readonly kind: StepKind;
   /** When the step begins, counted from the start of the workloads. */
   readonly atMs: number;
@@ -160,7 +160,7 @@ export interface Step {
 export type RoundPhase = 'load' | 'handover' | 'rejoin' | MirrorPhase;
 
 /** One takeover by the standby cluster. A `switch` is planned, and a `drill` is a trial failover that is undone. */
-export interface Round {
+export interface FailoverRound {
   readonly kind: 'switch' | 'failover' | 'drill';
   readonly loadMs: number;
   /** The fault that hits the active cluster before the failover. */
@@ -194,18 +194,18 @@ export interface SitesPlan {
   /** The one-way network delay between the two clusters. */
   readonly distanceMs: number;
   readonly applications: readonly Application[];
-  readonly rounds: readonly Round[];
+  readonly rounds: readonly FailoverRound[];
   readonly losses: readonly SiteLoss[];
 }
 
 /** The first `brokers` nodes are brokers, and the last `voters` nodes are controllers at the start. */
-export interface Layout {
+export interface ClusterLayout {
   readonly nodes: number;
   readonly brokers: number;
   readonly voters: number;
 }
 
-export interface SwarmPlan extends Layout {
+export interface SwarmPlan extends ClusterLayout {
   /** The workloads run at least this long, and until all steps have ended. */
   readonly durationMs: number;
   readonly network: LinkProfile;
@@ -221,7 +221,7 @@ export interface SwarmPlan extends Layout {
   readonly topics: readonly TopicPlan[];
   /** The workloads to run. A plan has at most one of `transactions`, `queues` and `mqtt`, unless it has `http`. */
   readonly workloads: readonly WorkloadName[];
-  readonly steps: readonly Step[];
+  readonly steps: readonly SwarmStep[];
   /** How many nodes the faults may damage. Default: 1. */
   readonly damagedMax?: number;
   /** Whether the final checks also cover damaged disks, and require a clean shutdown of all nodes. */
@@ -246,7 +246,7 @@ export const rackOf = (id: number): string => `rack-${id % RACKS.length}`;
 export const MIN_RACKS = 2;
 
 /** The cluster layouts that plans are drawn from, smallest first. */
-export const LAYOUTS: readonly Layout[] = [
+export const CLUSTER_LAYOUTS: readonly ClusterLayout[] = [
   { nodes: 3, brokers: 3, voters: 3 },
   { nodes: 5, brokers: 3, voters: 3 },
   { nodes: 5, brokers: 5, voters: 3 },
@@ -257,16 +257,16 @@ export const LAYOUTS: readonly Layout[] = [
 ];
 
 /** A cluster with five voters, which keeps its quorum when two nodes are damaged. */
-export const FIVE_NODES: Layout = { nodes: 5, brokers: 5, voters: 5 };
+export const FIVE_NODE_LAYOUT: ClusterLayout = { nodes: 5, brokers: 5, voters: 5 };
 /** The layout for upgrade runs, in which nodes 1 to 3 get the recorded data directories. */
-export const RECORDED_LAYOUT: Layout = { nodes: 4, brokers: 4, voters: 3 };
+export const RECORDED_LAYOUT: ClusterLayout = { nodes: 4, brokers: 4, voters: 3 };
 
 export const isDamage = (kind: StepKind): boolean =>
   kind === 'damagedRestart' ||
   kind === 'quietDamage' ||
   kind === 'loseRack' ||
   kind === 'decommissionDead' ||
-  DAMAGE.some((each) => each === kind);
+  DAMAGE_FAULTS.some((each) => each === kind);
 
 export const isDecommission = (kind: StepKind): boolean =>
   kind === 'decommission' || kind === 'decommissionDead';
@@ -275,20 +275,24 @@ export const isVoterChange = (kind: StepKind): boolean =>
   VOTER_CHANGES.some((each) => each === kind);
 
 export const categoryOf = (kind: StepKind): 'admin' | 'fault' =>
-  [...OPERATIONS, ...VOTER_CHANGES, ...MOVE_STEPS, ...BALANCER_STEPS, 'alterRackSettings'].some(
-    (each) => each === kind,
-  )
+  [
+    ...ADMIN_OPERATIONS,
+    ...VOTER_CHANGES,
+    ...MOVE_STEPS,
+    ...BALANCER_STEPS,
+    'alterRackSettings',
+  ].some((each) => each === kind)
     ? 'admin'
     : 'fault';
 
 /** The same plan on fewer nodes, smallest first. */
 export const smallerClusters = (plan: SwarmPlan): SwarmPlan[] =>
-  LAYOUTS.filter(
+  CLUSTER_LAYOUTS.filter(
     ({ nodes }) =>
       nodes < plan.nodes && plan.recording === undefined && plan.damagedMax === undefined,
   ).map((layout) => ({ ...plan, ...layout }));
 
-export const describeLayout = ({ nodes, brokers, voters }: Layout): string =>
+export const describeLayout = ({ nodes, brokers, voters }: ClusterLayout): string =>
   `${nodes} nodes (${brokers} brokers, ${voters} voters)`;
 
 export const describePlan = (plan: SwarmPlan): string[] => [

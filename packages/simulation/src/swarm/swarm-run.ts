@@ -1,27 +1,32 @@
 /** Executes one random test plan: starts its cluster and workloads, injects its faults, and runs the final checks. */
 import { defined } from '@relevo/base/assert';
-import { movedLogs } from '../checkers/move-checker.ts';
+import { leftoverReplicaLogs } from '../checkers/move-checker.ts';
 import { countQuiescence } from '../checkers/quiet-checker.ts';
 import { simulate } from '../cluster/run.ts';
 import type { RunOptions, Scenario } from '../cluster/run.ts';
-import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
+import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import { connectClient } from '../workloads/workload.ts';
 import { ArchiveWorkload } from './archive.ts';
 import { EXPECTED_COVERAGE } from './coverage.ts';
 import { drawSwarmPlan } from './draw-plan.ts';
 import { profileNamed } from './profiles.ts';
 import type { Recording } from './recording-format.ts';
-import { checkRecording, disturbFirstStart, finishRecordedMoves, unpack } from './recording.ts';
-import { startRecords, topicsOf } from './records.ts';
+import {
+  checkRecording,
+  cutPowerDuringFirstStart,
+  finishRecordedMoves,
+  unpackRecording,
+} from './recording.ts';
+import { startRecordWorkload, topicsOf } from './records.ts';
 import { sitesRun } from './sites/sites-run.ts';
-import { Cuts } from './steps/cuts.ts';
-import { Moments } from './steps/moments.ts';
+import { NetworkCuts } from './steps/cuts.ts';
+import { TriggerEvents } from './steps/moments.ts';
 import { runSteps } from './steps/run-steps.ts';
-import type { Swarm } from './steps/step-context.ts';
+import type { SwarmContext } from './steps/step-context.ts';
 import { SwarmCluster } from './swarm-cluster.ts';
 import { describeLayout } from './swarm-plan.ts';
 import type { SwarmPlan } from './swarm-plan.ts';
-import { STARTERS } from './workloads.ts';
+import { WORKLOAD_STARTERS } from './workloads.ts';
 
 /** A new log lives only in the broker's shared journal at first. It gets its own files within this time. */
 const YOUNG_MS = 2_200;
@@ -42,23 +47,23 @@ export const swarmRun: Scenario<SwarmOptions> = (seed, options = {}) => {
     network: { profile: plan.network },
     disk: { latency: plan.diskLatency },
     clockDrift: plan.clockDrift,
-    limitMs: plan.durationMs + 5 * WITHIN_MS,
+    limitMs: plan.durationMs + 5 * LIVENESS_TIMEOUT_MS,
   };
   if (plan.sites !== undefined) return sitesRun(worldOptions, plan, plan.sites);
   return simulate(worldOptions, async (world) => {
     for (const name of EXPECTED_COVERAGE) world.count(name, 0);
     const cluster = new SwarmCluster(world, plan);
-    const moments = new Moments(world, cluster);
-    if (recording !== undefined) unpack(world, recording, cluster);
+    const moments = new TriggerEvents(world, cluster);
+    if (recording !== undefined) unpackRecording(world, recording, cluster);
     cluster.bootAll();
-    if (recording === undefined) await cluster.untilWhole();
-    else await disturbFirstStart(world, cluster);
+    if (recording === undefined) await cluster.untilFullyHealthy();
+    else await cutPowerDuringFirstStart(world, cluster);
     const client = await connectClient(world, 'client', cluster.bootstrap);
     const parts = { world, plan, cluster, client };
-    const swarm: Swarm = {
+    const swarm: SwarmContext = {
       ...parts,
       topics: topicsOf(parts),
-      cuts: new Cuts(world),
+      cuts: new NetworkCuts(world),
       clientFaults: [],
       claimed: new Set(),
     };
@@ -66,7 +71,7 @@ export const swarmRun: Scenario<SwarmOptions> = (seed, options = {}) => {
     await run(swarm, moments);
     if (recording !== undefined) await checkRecording(swarm, recording);
     if (plan.isInspected !== true) return;
-    await world.within('the client is closed', WITHIN_MS, client.close());
+    await world.within('the client is closed', LIVENESS_TIMEOUT_MS, client.close());
     await cluster.stopAll();
   });
 };
@@ -80,17 +85,17 @@ function recordingOf(
   return defined(all[recording % all.length], 'the option `recordings` of this plan');
 }
 
-async function run(swarm: Swarm, moments: Moments): Promise<void> {
+async function run(swarm: SwarmContext, moments: TriggerEvents): Promise<void> {
   const { world, plan, cluster } = swarm;
   world.count(`cluster: ${describeLayout(plan)}`);
   for (const { replicationFactor } of plan.topics)
     world.count(`replication factor: ${replicationFactor}`);
   await cluster.untilFeatures();
   if ('replica.quiet.ms' in plan.settings) void countQuiescence(cluster);
-  const finishes = [await startRecords(swarm)];
+  const finishes = [await startRecordWorkload(swarm)];
   for (const name of plan.workloads) {
     world.count(`workload: ${name}`);
-    const start = STARTERS[name];
+    const start = WORKLOAD_STARTERS[name];
     if (start !== undefined) finishes.push(await start(swarm));
   }
   const archive = cluster.archive && new ArchiveWorkload(swarm, cluster.archive);
@@ -108,6 +113,8 @@ async function run(swarm: Swarm, moments: Moments): Promise<void> {
     if (bytes) world.count('bytes read at followers', bytes);
   }
   world.count('broker decommissioned: dead', cluster.dead.size);
-  const intact = cluster.members.filter((id) => !cluster.damage.injured.has(id));
-  await cluster.until(() => intact.flatMap((id) => movedLogs(cluster.image, cluster.replica(id))));
+  const intact = cluster.members.filter((id) => !cluster.damage.corruptedNodes.has(id));
+  await cluster.until(() =>
+    intact.flatMap((id) => leftoverReplicaLogs(cluster.image, cluster.replica(id))),
+  );
 }

@@ -1,21 +1,21 @@
 /** Adapts the workloads of the scripted scenarios, with their checks, for use in randomized runs. */
-import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
-import { COMPACTED_PARTITION, CompactedKeys } from '../workloads/compacted-keys.ts';
+import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
+import { COMPACTED_PARTITION, CompactionWorkload } from '../workloads/compacted-keys.ts';
 import { GroupWorkload } from '../workloads/group-workload.ts';
 import { workOverHttp } from '../workloads/http/http-clients.ts';
-import { startHttp } from '../workloads/http/http-workload.ts';
-import { startMqtt } from '../workloads/mqtt/mqtt-workload.ts';
-import { startOutsider } from '../workloads/outsider.ts';
+import { startHttpWorkload } from '../workloads/http/http-workload.ts';
+import { startMqttWorkload } from '../workloads/mqtt/mqtt-workload.ts';
+import { startIntruder } from '../workloads/outsider.ts';
 import { QueueWorkload } from '../workloads/queues/queue-workload.ts';
-import { repeat } from '../workloads/rig.ts';
-import { INPUT } from '../workloads/transactions/stage.ts';
+import { repeatUntilStopped } from '../workloads/rig.ts';
+import { INPUT_TOPIC } from '../workloads/transactions/stage.ts';
 import { TransactionWorkload } from '../workloads/transactions/transaction-workload.ts';
-import { UndoWorkload } from '../workloads/undo.ts';
-import { startLossy } from './lossy.ts';
-import { startQuiet } from './quiet.ts';
-import { Receipts, verify, verifyAtEnd } from './receipts.ts';
-import { startSecurity } from './security.ts';
-import type { Swarm } from './steps/step-context.ts';
+import { TopicRestoreWorkload } from '../workloads/undo.ts';
+import { startLossyWorkload } from './lossy.ts';
+import { startIdleWorkload } from './quiet.ts';
+import { ReceiptWorkload, verifyReceipts, verifyReceiptsUntilFinal } from './receipts.ts';
+import { startSecurityWorkload } from './security.ts';
+import type { SwarmContext } from './steps/step-context.ts';
 import type { WorkloadName } from './swarm-plan.ts';
 
 const PROBE_MS = 50;
@@ -23,14 +23,14 @@ const PROBE_MS = 50;
 const OLDEST = 8;
 
 /** Called when the faults are over. Stops the workload, and rejects if it finds an anomaly. */
-export type Finish = () => Promise<unknown>;
+export type FinishWorkload = () => Promise<unknown>;
 
-/** The function that starts each workload, except `sdk`, `kafka` and `plain`, which `startRecords` starts. */
-export const STARTERS: Readonly<
-  Partial<Record<WorkloadName, (swarm: Swarm) => Finish | Promise<Finish>>>
+/** The function that starts each workload, except `sdk`, `kafka` and `plain`, which `startRecordWorkload` starts. */
+export const WORKLOAD_STARTERS: Readonly<
+  Partial<Record<WorkloadName, (swarm: SwarmContext) => FinishWorkload | Promise<FinishWorkload>>>
 > = {
   probes: ({ world, cluster }) =>
-    repeat(async () => {
+    repeatUntilStopped(async () => {
       await world.sleep(PROBE_MS);
       for (const id of cluster.members) {
         const { alive, paused } = cluster.process(id);
@@ -38,46 +38,49 @@ export const STARTERS: Readonly<
       }
     }),
 
-  outsider: (swarm) => startOutsider(swarm, { isOpen: false, pauseMs: 150 }),
+  outsider: (swarm) => startIntruder(swarm, { isOpen: false, pauseMs: 150 }),
 
-  lossy: startLossy,
+  lossy: startLossyWorkload,
 
-  quiet: startQuiet,
+  quiet: startIdleWorkload,
 
-  security: startSecurity,
+  security: startSecurityWorkload,
 
-  mqtt: startMqtt,
+  mqtt: startMqttWorkload,
 
   undo: async (swarm) => {
     const mayFill = swarm.plan.steps.some(({ kind }) => kind === 'fullDisk');
-    const workload = await UndoWorkload.start(swarm, { mayFill });
-    const stop = repeat(() => workload.step());
+    const workload = await TopicRestoreWorkload.start(swarm, { mayFill });
+    const stop = repeatUntilStopped(() => workload.step());
     return () => stop().then(() => workload.finish());
   },
 
   http: (swarm) =>
-    startHttp(swarm, {
+    startHttpWorkload(swarm, {
       brokers: swarm.cluster.bootstrap,
-      transactional: swarm.plan.workloads.includes('transactions') ? [INPUT] : [],
+      transactional: swarm.plan.workloads.includes('transactions') ? [INPUT_TOPIC] : [],
     }),
 
   compaction: async (swarm) => {
     const { world, plan, cluster, client } = swarm;
     const receiptTokens = plan.workloads.includes('receipts');
-    const keys = new CompactedKeys(world, world.prng.split('compaction'));
+    const keys = new CompactionWorkload(world, world.prng.split('compaction'));
     // Accept timestamps in the future, because faults make the wall clocks jump.
     await keys.createTopic(client, { 'message.timestamp.after.max.ms': Number.MAX_SAFE_INTEGER });
-    const producer = client.producer({ deliveryTimeoutMs: 2 * WITHIN_MS, receiptTokens });
-    const stop = repeat(async () => {
+    const producer = client.producer({ deliveryTimeoutMs: 2 * LIVENESS_TIMEOUT_MS, receiptTokens });
+    const stop = repeatUntilStopped(async () => {
       await keys.write(producer, 4);
       if (receiptTokens)
-        await verify(swarm, { kept: keys.latestTokens, replaced: keys.tokens.slice(0, OLDEST) });
+        await verifyReceipts(swarm, {
+          kept: keys.latestTokens,
+          replaced: keys.tokens.slice(0, OLDEST),
+        });
       await world.sleep(200);
     });
     return async () => {
       await stop();
       if (receiptTokens)
-        await verifyAtEnd(swarm, { kept: keys.latestTokens, replaced: keys.tokens });
+        await verifyReceiptsUntilFinal(swarm, { kept: keys.latestTokens, replaced: keys.tokens });
       const end = await keys.checkConsumer(swarm);
       for (const replica of cluster.intactReplicas(COMPACTED_PARTITION))
         await keys.checkReplica(replica, end);
@@ -86,9 +89,12 @@ export const STARTERS: Readonly<
   },
 
   receipts: async (swarm) => {
-    const receipts = new Receipts(swarm);
+    const receipts = new ReceiptWorkload(swarm);
     await receipts.createTopic();
-    const stops = [repeat(() => receipts.write()), repeat(() => receipts.verifyLatest())];
+    const stops = [
+      repeatUntilStopped(() => receipts.write()),
+      repeatUntilStopped(() => receipts.verifyLatest()),
+    ];
     return async () => {
       await Promise.all(stops.map((stop) => stop()));
       await receipts.verifyAll();
@@ -120,7 +126,9 @@ export const STARTERS: Readonly<
         process.resume();
       }
     });
-    const stop = repeat(() => world.sleep(500).then(() => group.checkCommitted(client)));
+    const stop = repeatUntilStopped(() =>
+      world.sleep(500).then(() => group.checkCommitted(client)),
+    );
     return async () => {
       await Promise.all([stop(), group.stopSending()]);
       await group.finish(client);
@@ -133,7 +141,9 @@ export const STARTERS: Readonly<
     await workload.createTopics(client);
     const endOutage = workload.beginOutage();
     workload.start();
-    clientFaults.push((prng) => workload.faults.hurtClient(...prng.pick([...workload.clients])));
+    clientFaults.push((prng) =>
+      workload.faults.injectClientFault(...prng.pick([...workload.clients])),
+    );
     return async () => {
       endOutage();
       await workload.finish();
@@ -150,7 +160,9 @@ export const STARTERS: Readonly<
     });
     await workload.start();
     workload.stage.phase = 'faults';
-    clientFaults.push((prng) => workload.faults.hurtClient(...prng.pick([...workload.clients])));
+    clientFaults.push((prng) =>
+      workload.faults.injectClientFault(...prng.pick([...workload.clients])),
+    );
     return () => workload.finish();
   },
 };

@@ -1,18 +1,18 @@
 /** One run of one seed. Jobs and outcomes are plain data, so that worker processes can run them. */
 import { messageOf } from '@relevo/base/errors';
-import type { RunFigures } from '../cluster/run.ts';
+import type { RunStats } from '../cluster/run.ts';
 import { SCENARIOS } from '../scenarios.ts';
 import type { ScenarioName } from '../scenarios.ts';
 import type { SwarmOptions } from '../swarm/swarm-run.ts';
 import { withObserver } from '../world/observer.ts';
-import type { Observer } from '../world/observer.ts';
+import type { RunObserver } from '../world/observer.ts';
 import { SimulationFailure } from '../world/world.ts';
 import type { LogLine } from '../world/world.ts';
 import { RunCoverage } from './coverage.ts';
 import { plannerOf } from './planners.ts';
 import { Transcript } from './transcript.ts';
 
-export interface Job {
+export interface SimulationJob {
   readonly scenario: ScenarioName;
   readonly seed: number | string;
   readonly profile?: string | undefined;
@@ -27,29 +27,29 @@ export interface Job {
 }
 
 /** The result of one job. It has either `figures` or a `failure`. */
-export interface Outcome {
-  readonly figures?: RunFigures;
+export interface SimulationOutcome {
+  readonly figures?: RunStats;
   readonly failure?: { readonly message: string; readonly stack: string };
   readonly transcript: readonly string[];
   readonly cpuMs: number;
 }
 
-export type RunJob = (job: Job) => Promise<Outcome>;
+export type RunJob = (job: SimulationJob) => Promise<SimulationOutcome>;
 
 /** Runs the job in this process. Never rejects. */
 export async function runJob(
-  job: Job,
+  job: SimulationJob,
   { recordings }: Pick<SwarmOptions, 'recordings'> = {},
-): Promise<Outcome> {
+): Promise<SimulationOutcome> {
   const { scenario, seed, profile, plan } = job;
   const transcript = new Transcript(job.transcript === 'full');
   const coverage = job.hasCoverage === true ? new RunCoverage() : undefined;
-  const observer: Observer = {
+  const observer: RunObserver = {
     note: (timeMs, kind, target, text) => transcript.add({ timeMs, kind, target, text }),
     received: (message) => coverage?.received(message),
   };
   const options = { profile, recordings, onLog: (line: LogLine) => coverage?.logged(line) };
-  const run = (): Promise<RunFigures> =>
+  const run = (): Promise<RunStats> =>
     plan === undefined
       ? SCENARIOS[scenario](seed, options)
       : plannerOf(scenario).run(seed, plan, options);
@@ -78,14 +78,14 @@ export async function runJob(
 }
 
 /** The outcome of a run that failed outside the simulated world. */
-export const failedOutcome = (message: string): Outcome => ({
+export const failedOutcome = (message: string): SimulationOutcome => ({
   failure: { message, stack: '' },
   transcript: [],
   cpuMs: 0,
 });
 
 /** Runs the job twice. Returns the first outcome, or a failure if the second one differs. */
-export async function runTwice(job: Job, run: RunJob): Promise<Outcome> {
+export async function runTwice(job: SimulationJob, run: RunJob): Promise<SimulationOutcome> {
   const first = await run(job);
   const [one, other] = [first, await run(job)].map(
     ({ figures, failure }) => figures?.fingerprint ?? failure?.message,

@@ -1,8 +1,8 @@
 /** The scenarios whose faults are planned in advance, so that a failing plan can be reduced to a minimal one. */
-import type { RunFigures, RunOptions } from '../cluster/run.ts';
+import type { RunStats, RunOptions } from '../cluster/run.ts';
 import type { ScenarioName } from '../scenarios.ts';
-import { describeFault, drawPlan } from '../scenarios/failover-plan.ts';
-import type { Plan } from '../scenarios/failover-plan.ts';
+import { describeFault, drawFailoverPlan } from '../scenarios/failover-plan.ts';
+import type { FailoverPlan } from '../scenarios/failover-plan.ts';
 import { failoverRun } from '../scenarios/failover.ts';
 import type { FailoverOptions } from '../scenarios/failover.ts';
 import { drawSwarmPlan } from '../swarm/draw-plan.ts';
@@ -11,29 +11,29 @@ import { describePlan, smallerClusters } from '../swarm/swarm-plan.ts';
 import type { SwarmPlan } from '../swarm/swarm-plan.ts';
 import { swarmRun } from '../swarm/swarm-run.ts';
 import { Prng } from '../world/prng.ts';
-import { lower, shorter } from './shrink.ts';
+import { smallerCounts, shorterLists } from './shrink.ts';
 
 export interface Planner<Drawn> {
   /** The plan that the scenario draws for this seed. */
   draw(seed: number | string, profile: string | undefined): Drawn;
-  run(seed: number | string, plan: Drawn, options: RunOptions): Promise<RunFigures>;
+  run(seed: number | string, plan: Drawn, options: RunOptions): Promise<RunStats>;
   /** Returns reduced variants of a failing plan, in the order in which to try them. */
   smaller(plan: Drawn): Drawn[];
   describe(plan: Drawn): string[];
 }
 
 const fewerFaults = <Fault>(rounds: readonly (readonly Fault[])[]): (readonly Fault[])[][] => [
-  ...shorter(rounds),
-  ...rounds.flatMap((round, at) => shorter(round, 1).map((less) => rounds.with(at, less))),
+  ...shorterLists(rounds),
+  ...rounds.flatMap((round, at) => shorterLists(round, 1).map((less) => rounds.with(at, less))),
 ];
 
-const failover = (variant: FailoverOptions): Planner<Plan> => ({
-  draw: (seed) => drawPlan(new Prng(seed).split('plan')),
+const failover = (variant: FailoverOptions): Planner<FailoverPlan> => ({
+  draw: (seed) => drawFailoverPlan(new Prng(seed).split('plan')),
   run: (seed, plan, options) => failoverRun(seed, { ...options, ...variant, plan }),
   smaller: (plan) => [
     ...fewerFaults(plan.rounds).map((rounds) => ({ ...plan, rounds })),
-    ...lower(plan.partitions).map((partitions) => ({ ...plan, partitions })),
-    ...lower(plan.producers).map((producers) => ({ ...plan, producers })),
+    ...smallerCounts(plan.partitions).map((partitions) => ({ ...plan, partitions })),
+    ...smallerCounts(plan.producers).map((producers) => ({ ...plan, producers })),
   ],
   describe: ({ partitions, producers, rounds }) => [
     `partitions: ${partitions}, producers: ${producers}`,
@@ -46,9 +46,9 @@ const failover = (variant: FailoverOptions): Planner<Plan> => ({
 function smallerSites({ sites, ...plan }: SwarmPlan): SwarmPlan[] {
   if (sites === undefined) return [];
   return [
-    ...shorter(sites.rounds, 1).map((rounds) => ({ rounds })),
-    ...shorter(sites.losses).map((losses) => ({ losses })),
-    ...shorter(sites.applications).map((applications) => ({ applications })),
+    ...shorterLists(sites.rounds, 1).map((rounds) => ({ rounds })),
+    ...shorterLists(sites.losses).map((losses) => ({ losses })),
+    ...shorterLists(sites.applications).map((applications) => ({ applications })),
   ].map((less) => ({ ...plan, sites: { ...sites, ...less } }));
 }
 
@@ -56,11 +56,11 @@ const swarm: Planner<SwarmPlan> = {
   draw: (seed, profile) => drawSwarmPlan(seed, profileNamed(profile)),
   run: (seed, swarmPlan, options) => swarmRun(seed, { ...options, swarmPlan }),
   smaller: (plan) => [
-    ...shorter(plan.steps).map((steps) => ({ ...plan, steps })),
+    ...shorterLists(plan.steps).map((steps) => ({ ...plan, steps })),
     ...smallerClusters(plan),
     ...smallerSites(plan),
-    ...shorter(plan.workloads).map((workloads) => ({ ...plan, workloads })),
-    ...shorter(plan.topics).map((topics) => ({ ...plan, topics })),
+    ...shorterLists(plan.workloads).map((workloads) => ({ ...plan, workloads })),
+    ...shorterLists(plan.topics).map((topics) => ({ ...plan, topics })),
   ],
   describe: describePlan,
 };

@@ -1,5 +1,5 @@
 /** Adds up the statistics of many simulation runs. */
-import type { Outcome } from './job.ts';
+import type { SimulationOutcome } from './job.ts';
 
 /** The totals of a set of simulation runs, as the option `--json` writes them. */
 export interface Summary {
@@ -40,7 +40,7 @@ export class Totals {
   readonly #failoverMs: number[] = [];
   readonly #wholeMs: number[] = [];
 
-  add({ figures, cpuMs }: Outcome, wasRepeated: boolean): void {
+  add({ figures, cpuMs }: SimulationOutcome, wasRepeated: boolean): void {
     const sums = this.#sums;
     sums.seeds++;
     sums.cpuSeconds += cpuMs / 1000;

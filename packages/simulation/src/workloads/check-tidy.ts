@@ -2,18 +2,18 @@
 import type { Relevo } from '@relevo/client';
 import type { StoredTopic } from '@relevo/controller/image';
 import { QUORUM_DIRECTORY } from '@relevo/log/files/file-names';
-import { digestDirectory, partitionDirectory } from '@relevo/log/files/partition-directory';
+import { hashedDirectoryName, partitionDirectory } from '@relevo/log/files/partition-directory';
 import { readTopicId } from '@relevo/log/files/partition-metadata';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import type { SimulatedDisk } from '../world/simulated-disk.ts';
 import type { World } from '../world/world.ts';
-import type { Topics } from './topics.ts';
+import type { TopicsWorkload } from './topics.ts';
 
 const TIDY_WITHIN_MS = 30_000;
 const LIST_WITHIN_MS = 30_000;
 
-export interface TidyOptions {
-  readonly topics: Topics;
+export interface TopicCleanupOptions {
+  readonly topics: TopicsWorkload;
   readonly client: Relevo;
   readonly replicas: readonly ReplicaOnDisk[];
   /** Returns the current topics, including soft-deleted ones. Default: the topics that the client lists. */
@@ -26,9 +26,9 @@ export interface TidyOptions {
  * Checks that all created topics exist, and that deleted topics are gone, with their directories. A
  * directory whose topic id is damaged may remain, if the broker has logged that it keeps it.
  */
-export async function checkTidy(
+export async function checkTopicCleanup(
   world: World,
-  { topics, client, replicas, isLogged, stored }: TidyOptions,
+  { topics, client, replicas, isLogged, stored }: TopicCleanupOptions,
 ): Promise<void> {
   const listing = client.admin.listTopics();
   const listed = await world.within('topics are listed', LIST_WITHIN_MS, listing);
@@ -50,7 +50,7 @@ export async function checkTidy(
     const known = new Set<string>([QUORUM_DIRECTORY]);
     for (const { topic, partitions } of kept ?? listed) {
       for (let at = 0; at < partitions; at++)
-        known.add(partitionDirectory(topic, at)).add(digestDirectory(topic, at));
+        known.add(partitionDirectory(topic, at)).add(hashedDirectoryName(topic, at));
     }
     return known;
   };

@@ -9,7 +9,7 @@ import { hostOf } from '../cluster/simulated-cluster.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { ReplicaOnDisk } from '../checkers/replica-checker.ts';
 import { readUntil } from './rig.ts';
-import type { Rig } from './rig.ts';
+import type { ClusterFixture } from './rig.ts';
 import type { World } from '../world/world.ts';
 
 export const COMPACTED_TOPIC = 'prices';
@@ -27,7 +27,7 @@ interface Latest {
   readonly token?: string | undefined;
 }
 
-export class CompactedKeys {
+export class CompactionWorkload {
   readonly #world: World;
   readonly #prng: Prng;
   /** The latest acknowledged record of each key. */
@@ -107,7 +107,7 @@ export class CompactedKeys {
   }
 
   /** Checks that a new consumer gets the latest value of each key. Returns the log end offset. */
-  async checkConsumer(rig: Rig): Promise<number> {
+  async checkConsumer(rig: ClusterFixture): Promise<number> {
     const end =
       (
         await rig.client.admin.listOffsets({

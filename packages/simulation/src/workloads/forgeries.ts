@@ -27,12 +27,12 @@ import type { Prng } from '../world/prng.ts';
 import { TOPIC } from './workload.ts';
 
 /** A call: the method and the messages sent, in order. */
-export interface Forgery {
+export interface ForgedCall {
   readonly method: Method<Uint8Array, Uint8Array>;
   readonly bodies: readonly Uint8Array[];
 }
 
-export interface ForgeriesOptions {
+export interface CallForgerOptions {
   /** Forge only messages that no real voter could send. A cluster without a secret would accept plausible ones. */
   readonly impossibleOnly: boolean;
   /** Returns the current Raft term. It is no secret, so a real intruder would know it too. */
@@ -47,19 +47,19 @@ const CLIMB_MAX = 2 ** 24 - 1;
 const CLIMB_CHANCE = 0.3;
 const NO_BYTES = new Uint8Array(0);
 
-export class Forgeries {
+export class CallForger {
   readonly #prng: Prng;
-  readonly #options: ForgeriesOptions;
+  readonly #options: CallForgerOptions;
 
-  constructor(prng: Prng, options: ForgeriesOptions) {
+  constructor(prng: Prng, options: CallForgerOptions) {
     this.#prng = prng;
     this.#options = options;
   }
 
-  draw(): Forgery {
+  draw(): ForgedCall {
     const prng = this.#prng;
     if (this.#options.impossibleOnly) {
-      return prng.chance(CLIMB_CHANCE) ? this.#climb() : this.#toQuorum(true);
+      return prng.chance(CLIMB_CHANCE) ? this.#forgeHigherTerm() : this.#toQuorum(true);
     }
     const drawn = prng.integer(0, 4);
     if (drawn === 0) return this.#registration();
@@ -82,7 +82,7 @@ export class Forgeries {
     return this.#prng.pick([1, 2, 3, 4, 5, 6, 2 ** 40]);
   }
 
-  #registration(): Forgery {
+  #registration(): ForgedCall {
     const request = registerBrokerRequest({
       clusterId: CLUSTER,
       brokerId: this.#broker(),
@@ -95,7 +95,7 @@ export class Forgeries {
     return forgery('unary', path, RegisterBrokerRequestCodec.encode(request));
   }
 
-  #inSyncSets(): Forgery {
+  #inSyncSets(): ForgedCall {
     const brokerId = this.#broker();
     const request = alterPartitionsRequest({
       brokerId,
@@ -115,7 +115,7 @@ export class Forgeries {
     return forgery('unary', path, AlterPartitionsRequestCodec.encode(request));
   }
 
-  #follower(): Forgery {
+  #follower(): ForgedCall {
     const leaderId = this.#prng.integer(0, 2);
     const hello = {
       clusterId: CLUSTER,
@@ -137,13 +137,13 @@ export class Forgeries {
     );
   }
 
-  #admin(): Forgery {
+  #admin(): ForgedCall {
     const request = deleteTopicRequest({ name: TOPIC });
     const { path } = ControllerAdminService.deleteTopic;
     return forgery('unary', path, DeleteTopicRequestCodec.encode(request));
   }
 
-  #heartbeat(): Forgery {
+  #heartbeat(): ForgedCall {
     const heartbeat = brokerHeartbeat({
       brokerId: this.#broker(),
       brokerEpoch: this.#epoch(),
@@ -155,7 +155,7 @@ export class Forgeries {
     return forgery('bidi', path, BrokerHeartbeatCodec.encode(heartbeat));
   }
 
-  #toQuorum(impossible: boolean): Forgery {
+  #toQuorum(impossible: boolean): ForgedCall {
     const prng = this.#prng;
     const to = prng.integer(0, 2);
     const other = (to + prng.integer(1, 2)) % 3;
@@ -174,7 +174,7 @@ export class Forgeries {
   }
 
   /** Forges a Raft message with a far higher term, or a new leader's heartbeat with an impossible commit index. */
-  #climb(): Forgery {
+  #forgeHigherTerm(): ForgedCall {
     const prng = this.#prng;
     const to = prng.integer(0, 2);
     const isNextLeader = prng.chance(0.2);
@@ -249,7 +249,7 @@ export class Forgeries {
   }
 }
 
-const forgery = (kind: MethodKind, path: string, ...bodies: Uint8Array[]): Forgery => ({
+const forgery = (kind: MethodKind, path: string, ...bodies: Uint8Array[]): ForgedCall => ({
   method: rawMethod(path, kind),
   bodies,
 });

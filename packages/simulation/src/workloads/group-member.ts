@@ -3,7 +3,7 @@ import type { Ports } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { Relevo, RelevoError, serializers } from '@relevo/client';
 import type { AssignmentChange, ConsumedRecord, GroupConsumer } from '@relevo/client';
-import type { GroupLedger, NumberedRecord } from '../checkers/group-ledger.ts';
+import type { GroupDeliveryChecker, NumberedRecord } from '../checkers/group-ledger.ts';
 import type { Prng } from '../world/prng.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { SimulatedProcess } from '../world/simulated-process.ts';
@@ -15,7 +15,7 @@ export interface GroupMemberOptions {
   readonly group: string;
   readonly topic: string;
   readonly brokers: readonly string[];
-  readonly ledger: GroupLedger;
+  readonly ledger: GroupDeliveryChecker;
   /** Longest time to process a record. */
   readonly workMs: number;
   /** Whether the members are static: they have an instance id, and keep their partitions across restarts. */
@@ -126,7 +126,10 @@ export class GroupMember implements GroupInstance {
     const handle = async (record: TextRecord): Promise<void> => {
       const { ledger, workMs } = this.#options;
       const numbered = numberedRecord(record);
-      ledger.got({ member: id, epoch: rank + (epochs.get(record.partition) ?? -1) }, numbered);
+      ledger.noteDelivery(
+        { member: id, epoch: rank + (epochs.get(record.partition) ?? -1) },
+        numbered,
+      );
       await sleep(ports.timers, this.#prng.between(0, workMs));
       ledger.processed(numbered);
     };

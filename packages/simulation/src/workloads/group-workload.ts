@@ -1,5 +1,5 @@
 /** Producers of numbered records, and a group that must process them all, in order by key. */
-import { GroupLedger } from '../checkers/group-ledger.ts';
+import { GroupDeliveryChecker } from '../checkers/group-ledger.ts';
 import { GroupMember } from './group-member.ts';
 import type { GroupInstance, GroupMemberOptions } from './group-member.ts';
 import { KafkaMember } from './kafka/kafka-member.ts';
@@ -20,7 +20,7 @@ interface GroupOptions extends Omit<GroupMemberOptions, 'ledger' | 'isStatic'> {
 }
 
 export class GroupWorkload {
-  readonly ledger: GroupLedger;
+  readonly ledger: GroupDeliveryChecker;
   readonly members: GroupInstance[] = [];
   /** The number of records that the producers have had acknowledged. */
   sent = 0;
@@ -34,7 +34,7 @@ export class GroupWorkload {
     this.#world = world;
     this.#prng = prng;
     this.#options = options;
-    this.ledger = new GroupLedger((error) => world.fail(error));
+    this.ledger = new GroupDeliveryChecker((error) => world.fail(error));
     const ofMembers = { ...options, ledger: this.ledger, isStatic: prng.chance(0.2) };
     const kafkaShare = options.speaksKafka ? prng.pick([0.5, 1]) : 0;
     for (let number = 0; number < MEMBERS; number++) {
@@ -124,7 +124,8 @@ export class GroupWorkload {
     const state = (): string => `partitions of the members: ${shares().join(', ')}`;
     await this.#world.until('the members share the partitions', isFair, WITHIN_MS, state);
     await this.checkCommitted(client);
-    const inVain = this.ledger.repeated - this.members.reduce((sum, { left }) => sum + left, 0);
+    const inVain =
+      this.ledger.redeliveredCount - this.members.reduce((sum, { left }) => sum + left, 0);
     if (this.#options.isGentle && inVain > 0) {
       throw new Error(`${inVain} records were processed again without a fault`);
     }

@@ -1,8 +1,8 @@
 /** Checks that a replaced leader soon stops serving, even if it cannot reach a controller (invariant P9). */
 import { partitionName } from '@relevo/base/ids';
 import type { CheckedCluster } from '../cluster/checked-cluster.ts';
-import { check } from '../cluster/run.ts';
-import { repeat } from './rig.ts';
+import { assertInRun } from '../cluster/run.ts';
+import { repeatUntilStopped } from './rig.ts';
 
 const PROBE_EVERY_MS = 100;
 const ONE_BYTE = { leaderEpoch: -1, maxBytes: 1, atLeastOne: true };
@@ -29,14 +29,14 @@ export function probeLeases(cluster: CheckedCluster): () => Promise<void> {
       if (world.nowMs - sinceMs < allowedMs) continue;
       world.count('checked: replaced leaders');
       const { kind } = await io.read(at, { ...ONE_BYTE, offset });
-      check(
+      assertInRun(
         kind === 'refused',
         `P9: broker ${id} serves ${key}, ${allowedMs} ms after it was replaced`,
       );
     }
   }
 
-  return repeat(async () => {
+  return repeatUntilStopped(async () => {
     for (const { id, name, partitions } of cluster.image.topicsById.values())
       for (const number of partitions.keys()) await probe(id, number, partitionName(name, number));
     await world.sleep(PROBE_EVERY_MS);

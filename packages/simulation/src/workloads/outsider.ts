@@ -7,14 +7,14 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import { RpcError } from '@relevo/base/ports';
 import type { Method, MethodKind, Ports, Transport } from '@relevo/base/ports';
-import { memberPath, rawMethod } from '@relevo/node/security/member-routes';
-import { Members } from '@relevo/node/security/members';
+import { authenticatedPath, rawMethod } from '@relevo/node/security/member-routes';
+import { PeerAuth } from '@relevo/node/security/members';
 import { MemberHelloCodec, MemberProofCodec } from '@relevo/rpc/gen/cluster/membership';
 import { addressOf } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
-import { Forgeries } from './forgeries.ts';
-import type { Forgery } from './forgeries.ts';
-import type { Rig } from './rig.ts';
+import { CallForger } from './forgeries.ts';
+import type { ForgedCall } from './forgeries.ts';
+import type { ClusterFixture } from './rig.ts';
 
 /** Average time between two forgeries. */
 const PAUSE_MS = 40;
@@ -29,7 +29,7 @@ const CALL_MS = 5_000;
 /** The most streams between nodes that the simulated intruder records, to replay them later. */
 const OVERHEARD_MAX = 50;
 
-export interface OutsiderOptions {
+export interface IntruderOptions {
   /** The cluster has no secret. */
   readonly isOpen: boolean;
   /** Average time between two forgeries, ms. Default: 40. */
@@ -39,29 +39,31 @@ export interface OutsiderOptions {
 }
 
 /** Starts a simulated intruder. The returned function stops it, and checks that the cluster is unchanged. */
-export const startOutsider = (rig: Rig, options: OutsiderOptions): Promise<() => Promise<void>> =>
-  new Outsider(rig, options).start();
+export const startIntruder = (
+  rig: ClusterFixture,
+  options: IntruderOptions,
+): Promise<() => Promise<void>> => new Intruder(rig, options).start();
 
 type Way = 'plain' | 'otherSecret' | 'madeUp' | 'replayed';
 
-class Outsider {
-  readonly #rig: Rig;
+class Intruder {
+  readonly #rig: ClusterFixture;
   readonly #isOpen: boolean;
-  readonly #options: OutsiderOptions;
+  readonly #options: IntruderOptions;
   readonly #prng: Prng;
-  readonly #forgeries: Forgeries;
+  readonly #forgeries: CallForger;
   /** Streams between nodes that the intruder has captured for replay, each with its gRPC method and messages. */
-  readonly #overheard: { readonly path: string; readonly bodies: Uint8Array[] }[] = [];
+  readonly #capturedStreams: { readonly path: string; readonly bodies: Uint8Array[] }[] = [];
   readonly #attempts = new Set<Promise<void>>();
   #stopped = false;
 
-  constructor(rig: Rig, options: OutsiderOptions) {
+  constructor(rig: ClusterFixture, options: IntruderOptions) {
     const { isOpen } = options;
     this.#rig = rig;
     this.#isOpen = isOpen;
     this.#options = options;
     this.#prng = rig.world.prng.split('outsider');
-    this.#forgeries = new Forgeries(this.#prng, {
+    this.#forgeries = new CallForger(this.#prng, {
       impossibleOnly: isOpen,
       term: () => this.#term(),
     });
@@ -77,7 +79,7 @@ class Outsider {
       await world.within('the outsider stops', ENDED_WITHIN_MS, done);
       const all = Promise.all(this.#attempts);
       await world.within('all streams of the outsider have ended', ENDED_WITHIN_MS, all);
-      await this.#nothingChanged();
+      await this.#checkNothingChanged();
     };
   }
 
@@ -87,7 +89,7 @@ class Outsider {
     return Math.max(0, ...cluster.ids.map((id) => cluster.node(id)?.quorum()?.term ?? 0));
   }
 
-  async #nothingChanged(): Promise<void> {
+  async #checkNothingChanged(): Promise<void> {
     const { world, client, cluster } = this.#rig;
     const asked = client.admin.describeCluster();
     const known = await world.within('the cluster is described', ENDED_WITHIN_MS, asked);
@@ -106,12 +108,12 @@ class Outsider {
     const { world } = this.#rig;
     const open = new Map<string, Uint8Array[]>();
     world.network.overhear = (from, to, packet) => {
-      if (from === 'outsider' || this.#overheard.length >= OVERHEARD_MAX) return;
+      if (from === 'outsider' || this.#capturedStreams.length >= OVERHEARD_MAX) return;
       const key = `${from} ${to} ${packet.stream}`;
       if (packet.kind === 'open' && packet.path.startsWith('/relevo.member.')) {
         const bodies: Uint8Array[] = [];
         open.set(key, bodies);
-        this.#overheard.push({ path: packet.path, bodies });
+        this.#capturedStreams.push({ path: packet.path, bodies });
       } else if (packet.kind === 'message') {
         const bodies = open.get(key);
         if (bodies !== undefined && bodies.length < 5) bodies.push(packet.body.slice());
@@ -132,7 +134,8 @@ class Outsider {
   #attempt(ports: Ports, address: string): Promise<void> {
     const ways: Way[] = this.#isOpen ? ['plain'] : ['plain', 'otherSecret', 'madeUp', 'replayed'];
     const way = this.#prng.pick(ways);
-    const overheard = this.#overheard.length > 0 ? this.#prng.pick(this.#overheard) : undefined;
+    const overheard =
+      this.#capturedStreams.length > 0 ? this.#prng.pick(this.#capturedStreams) : undefined;
     if (way === 'replayed' && overheard !== undefined) {
       return this.#speak(ports.transport, address, way, {
         method: rawMethod(overheard.path, 'bidi'),
@@ -147,7 +150,7 @@ class Outsider {
       const hello = { clusterId: 'simulated', nodeId: 1, nonce: this.#prng.bytes(32) };
       const proof = { proof: this.#prng.bytes(32) };
       return this.#speak(ports.transport, address, way, {
-        method: rawMethod(memberPath(forgery.method.path), 'bidi'),
+        method: rawMethod(authenticatedPath(forgery.method.path), 'bidi'),
         bodies: [MemberHelloCodec.encode(hello), MemberProofCodec.encode(proof), ...forgery.bodies],
       });
     }
@@ -157,7 +160,7 @@ class Outsider {
   #pretender(ports: Ports): Transport {
     const secrets = [utf8Encode('the secret of another simulated cluster')];
     const options = { nodeId: 1, clusterId: 'simulated', secrets, required: true };
-    return new Members({ ...ports, others: () => new Map() }, options).transport;
+    return new PeerAuth({ ...ports, others: () => new Map() }, options).transport;
   }
 
   /** Resolves when the stream has ended. Fails the run if the messages were accepted. */
@@ -165,7 +168,7 @@ class Outsider {
     transport: Transport,
     address: string,
     way: Way,
-    { method, bodies }: Forgery,
+    { method, bodies }: ForgedCall,
   ): Promise<void> {
     const channel = transport.dial(address);
     const [request] = bodies;

@@ -11,7 +11,7 @@ import type { ConsumeRequest, ConsumedRecord } from '@relevo/rpc/gen/client/fetc
 import type { Prng } from '../world/prng.ts';
 import type { World } from '../world/world.ts';
 import type { Topic } from './topics.ts';
-import { idOf } from './workload.ts';
+import { idOfPaddedValue } from './workload.ts';
 
 const HELD_MS = 2_000;
 const PAUSE_MS = 200;
@@ -114,7 +114,7 @@ export class PlainReader {
     const channel = (await this.#ports).transport.dial(address);
     const ended = consumePlainly(channel, request, ({ partition, offset, value }) => {
       const bytes = value === undefined ? null : Buffer.from(value);
-      topic.history.read(name, { partition, offset, value: idOf(bytes) });
+      topic.history.read(name, { partition, offset, value: idOfPaddedValue(bytes) });
       this.#options.world.count('plain record');
     });
     return { channel, ended };

@@ -1,32 +1,32 @@
 /** Follows a partition through unclean elections. It drops the records that it is told were truncated (KIP-320). */
 import { RelevoError } from '@relevo/client';
 import type { ConsumedRecord, Consumer, DefaultData } from '@relevo/client';
-import { check } from '../cluster/run.ts';
-import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
+import { assertInRun } from '../cluster/run.ts';
+import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 import { readUntil } from './rig.ts';
-import type { Rig } from './rig.ts';
+import type { ClusterFixture } from './rig.ts';
 
-export interface Kept {
+export interface KeptRecord {
   readonly value: string;
   readonly leaderEpoch: number;
 }
 
-const keptOf = ({ value, leaderEpoch }: ConsumedRecord<DefaultData, DefaultData>): Kept => ({
+const keptOf = ({ value, leaderEpoch }: ConsumedRecord<DefaultData, DefaultData>): KeptRecord => ({
   value: String(value),
   leaderEpoch,
 });
 
 export class RewindingReader {
   /** The records that the reader has kept, indexed by offset. */
-  readonly records: Kept[] = [];
+  readonly records: KeptRecord[] = [];
   truncations = 0;
-  readonly #rig: Rig;
+  readonly #rig: ClusterFixture;
   readonly #topic: string;
   readonly #consumer: Consumer;
 
   /** Starts reading `topic`, which must have exactly one partition. */
-  constructor(rig: Rig, topic: string, prng: Prng) {
+  constructor(rig: ClusterFixture, topic: string, prng: Prng) {
     this.#rig = rig;
     this.#topic = topic;
     this.#consumer = rig.client.consumer({
@@ -46,17 +46,17 @@ export class RewindingReader {
   }
 
   /** Waits until the reader's records equal the log, and returns the log. Call it after the last write. */
-  async finish(): Promise<readonly Kept[]> {
+  async finish(): Promise<readonly KeptRecord[]> {
     const { client, world } = this.#rig;
     const end = (await client.admin.listOffsets({ topic: this.#topic }))[0]?.offset ?? 0;
-    const log: Kept[] = [];
+    const log: KeptRecord[] = [];
     const options = { topics: [this.#topic], from: 'earliest', maxWaitMs: 50 } as const;
     if (end > 0) await readUntil(this.#rig, options, (record) => log.push(keptOf(record)) >= end);
     const areEqual = (): boolean => JSON.stringify(this.records) === JSON.stringify(log);
     await world.until(
       'the consumer has the log, and none of the truncated records',
       areEqual,
-      WITHIN_MS,
+      LIVENESS_TIMEOUT_MS,
       () => `It has ${this.records.length} records, the log ${end}.`,
     );
     await this.#consumer.close();
@@ -67,7 +67,7 @@ export class RewindingReader {
     try {
       for await (const record of this.#consumer) {
         const next = this.records.length;
-        check(
+        assertInRun(
           record.offset === next,
           `poll-skip: got offset ${record.offset}, but ${next} was next`,
         );

@@ -1,15 +1,15 @@
 /** The shared setup of scripted scenarios: a simulated world, a cluster and a connected client. */
 import type { ConsumedRecord, ConsumerOptions, DefaultData, Relevo } from '@relevo/client';
 import { CheckedCluster } from '../cluster/checked-cluster.ts';
-import type { CheckedOptions } from '../cluster/checked-cluster.ts';
+import type { CheckedClusterOptions } from '../cluster/checked-cluster.ts';
 import { simulate } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
+import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 import type { World, WorldOptions } from '../world/world.ts';
 import { connectClient } from './workload.ts';
 
-export interface Rig {
+export interface ClusterFixture {
   readonly world: World;
   readonly cluster: CheckedCluster;
   readonly client: Relevo;
@@ -19,11 +19,11 @@ interface Script {
   readonly world: World;
   readonly prng: Prng;
   /** Starts a cluster and connects a client, which is closed automatically when the scenario ends. */
-  readonly start: (options?: CheckedOptions) => Promise<Rig>;
+  readonly start: (options?: CheckedClusterOptions) => Promise<ClusterFixture>;
 }
 
 /** Makes a scenario from a script. `name` selects the script's stream of random numbers. */
-export const scripted =
+export const scriptedScenario =
   (
     name: string,
     run: (script: Script) => Promise<void>,
@@ -40,11 +40,11 @@ export const scripted =
       };
       await run({ world, prng: world.prng.split(name), start });
       if (client !== undefined)
-        await world.within('the client is closed', WITHIN_MS, client.close());
+        await world.within('the client is closed', LIVENESS_TIMEOUT_MS, client.close());
     });
 
 /** Repeats `work` until the returned function is called. */
-export function repeat(work: () => Promise<void>): () => Promise<void> {
+export function repeatUntilStopped(work: () => Promise<void>): () => Promise<void> {
   let isStopped = false;
   const loop = async (): Promise<void> => {
     while (!isStopped) await work();
@@ -57,25 +57,25 @@ export function repeat(work: () => Promise<void>): () => Promise<void> {
 }
 
 /** Calls `ask` at random intervals without awaiting it. The returned function stops that, and awaits all calls. */
-export function keepAsking(
+export function callAtRandomIntervals(
   world: World,
   prng: Prng,
   ask: () => Promise<void>,
 ): () => Promise<void> {
   const questions: Promise<void>[] = [];
-  const stop = repeat(() => {
+  const stop = repeatUntilStopped(() => {
     questions.push(ask());
     return world.sleep(prng.between(5, 40));
   });
   return async () => {
     await stop();
-    await world.within('every question is answered', WITHIN_MS, Promise.all(questions));
+    await world.within('every question is answered', LIVENESS_TIMEOUT_MS, Promise.all(questions));
   };
 }
 
 /** Calls `visit` for each record of a consumer until it returns true. */
 export async function readUntil(
-  { world, client }: Rig,
+  { world, client }: ClusterFixture,
   options: ConsumerOptions<DefaultData, DefaultData>,
   visit: (record: ConsumedRecord<DefaultData, DefaultData>) => boolean,
 ): Promise<void> {
@@ -83,5 +83,5 @@ export async function readUntil(
     for await (const record of client.consumer({ ...world.drawRack(), ...options }))
       if (visit(record)) return;
   };
-  await world.within('everything that was acknowledged is read (P6)', WITHIN_MS, read());
+  await world.within('everything that was acknowledged is read (P6)', LIVENESS_TIMEOUT_MS, read());
 }

@@ -2,7 +2,7 @@
 import type { Ports } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { Relevo } from '@relevo/client';
-import { report } from '../cluster/run.ts';
+import { failOnAnomalies } from '../cluster/run.ts';
 import type { Prng } from '../world/prng.ts';
 import { simulatedCodecs } from '../world/simulated-codecs.ts';
 import type { World } from '../world/world.ts';
@@ -12,9 +12,9 @@ import { KAFKA_SETTINGS, KafkaClients } from './kafka/kafka-clients.ts';
 const DAY_MS = 86_400_000;
 export const SESSION_TIMEOUT_MS = 2_000;
 /** The time after which idle producer ids and transactional ids expire, in the runs that test expiry. */
-export const EXPIRATION_MS = 1_200;
+export const PRODUCER_EXPIRATION_MS = 1_200;
 
-export interface Stage {
+export interface WorkloadContext {
   readonly world: World;
   readonly brokers: readonly string[];
   /** `calm`: there was no fault yet. `ending`: the faults are over. */
@@ -23,7 +23,10 @@ export interface Stage {
   readonly count: (what: string) => void;
 }
 
-export const stageOf = (world: World, brokers: readonly string[]): Stage => ({
+export const createWorkloadContext = (
+  world: World,
+  brokers: readonly string[],
+): WorkloadContext => ({
   world,
   brokers,
   phase: 'calm',
@@ -36,10 +39,10 @@ export const stageOf = (world: World, brokers: readonly string[]): Stage => ({
 /** Short timeouts and tiny segments, so that much happens in a few seconds. */
 export function drawShortSettings(world: World): Record<string, string> {
   const prng = world.prng.split('settings');
-  const producerExpirationMs = prng.pick([EXPIRATION_MS, EXPIRATION_MS, DAY_MS]);
+  const producerExpirationMs = prng.pick([PRODUCER_EXPIRATION_MS, PRODUCER_EXPIRATION_MS, DAY_MS]);
   const numbers = {
-    'broker.session.timeout.ms': world.overDistance(1_000),
-    'replica.lag.time.max.ms': world.overDistance(1_500),
+    'broker.session.timeout.ms': world.withDistanceAllowance(1_000),
+    'replica.lag.time.max.ms': world.withDistanceAllowance(1_500),
     'leader.handback.delay.ms': 200,
     'log.roll.ms': prng.pick([1_000, 1_000, 1_000, DAY_MS]),
     'log.cleaner.backoff.ms': 500,
@@ -51,7 +54,7 @@ export function drawShortSettings(world: World): Record<string, string> {
     'group.min.session.timeout.ms': SESSION_TIMEOUT_MS,
     'group.initial.rebalance.delay.ms': 0,
     'transaction.state.log.num.partitions': prng.integer(1, 2),
-    'transactional.id.expiration.ms': prng.pick([EXPIRATION_MS, DAY_MS, DAY_MS]),
+    'transactional.id.expiration.ms': prng.pick([PRODUCER_EXPIRATION_MS, DAY_MS, DAY_MS]),
     'producer.id.expiration.ms': producerExpirationMs,
   };
   const settings = Object.entries(numbers).map(([name, value]) => [name, String(value)] as const);
@@ -60,20 +63,21 @@ export function drawShortSettings(world: World): Record<string, string> {
 
 /** Polls until `missing` returns nothing. After 40 s it throws, and adds the anomalies from `check` to the error. */
 export async function untilDone(
-  { world }: Stage,
+  { world }: WorkloadContext,
   lookMs: number,
   missing: () => readonly string[],
   check: () => Iterable<string>,
 ): Promise<void> {
   const deadlineMs = world.nowMs + 40_000;
   do {
-    if (world.nowMs > deadlineMs) report([`liveness: ${missing().join('; ')}`, ...check()]);
+    if (world.nowMs > deadlineMs)
+      failOnAnomalies([`liveness: ${missing().join('; ')}`, ...check()]);
     await world.sleep(lookMs);
   } while (missing().length > 0);
 }
 
 /** One incarnation of a client's process. */
-export interface Actor<On extends Stage = Stage> {
+export interface Actor<On extends WorkloadContext = WorkloadContext> {
   readonly stage: On;
   /** The name of the client's process, which stays the same across restarts. */
   readonly name: string;
@@ -82,7 +86,7 @@ export interface Actor<On extends Stage = Stage> {
 }
 
 /** Starts or restarts a client's simulated process with `main`. If that rejects, the run fails. */
-export function bootActor<On extends Stage>(
+export function bootActor<On extends WorkloadContext>(
   { stage, name, prng }: Omit<Actor<On>, 'ports'>,
   main: (actor: Actor<On>) => Promise<void>,
 ): void {

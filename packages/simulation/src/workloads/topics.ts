@@ -5,10 +5,10 @@
 import { partitionName } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client';
 import type { Consumer, Relevo } from '@relevo/client';
-import { History, describeAnomaly } from '../checkers/history.ts';
-import type { Sent } from '../checkers/history.ts';
-import { check, report } from '../cluster/run.ts';
-import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
+import { ClientHistory, describeAnomaly } from '../checkers/history.ts';
+import type { SentRecord } from '../checkers/history.ts';
+import { assertInRun, failOnAnomalies } from '../cluster/run.ts';
+import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 import { WALL_EPOCH_MS } from '../world/simulated-process.ts';
 import type { World } from '../world/world.ts';
@@ -18,7 +18,7 @@ import type { RecordSender } from './kafka/kafka-producer.ts';
 import { KafkaReader } from './kafka/kafka-reader.ts';
 import { drawAlteration } from './topic-plan.ts';
 import type { LoadPlan, TopicPlan } from './topic-plan.ts';
-import { idOf, padded } from './workload.ts';
+import { idOfPaddedValue, paddedValue } from './workload.ts';
 
 const PARTITIONS_MAX = 5;
 /** A cap on Kafka producers' delivery timeout, because they retry sends to a deleted topic until it expires. */
@@ -27,7 +27,7 @@ const KAFKA_DELIVERY_MAX_MS = 30_000;
 export interface Topic {
   readonly name: string;
   readonly topicId: string;
-  readonly history: History;
+  readonly history: ClientHistory;
   /** Whether the topic has ever had `retention.bytes`, and the lowest `retention.ms` that it has had. */
   readonly retained: { bytes: boolean; ms: number };
   partitions: number;
@@ -35,11 +35,11 @@ export interface Topic {
   isTrimmed: boolean;
   /** Being deleted: no longer written to or checked. */
   isBeingDeleted: boolean;
-  readonly followers: (Reader | KafkaReader)[];
+  readonly followers: (TopicReader | KafkaReader)[];
   readonly timestamps: Map<string, number>;
 }
 
-export interface TopicsOptions {
+export interface TopicsWorkloadOptions {
   readonly world: World;
   readonly client: Relevo;
   readonly plan: LoadPlan;
@@ -50,11 +50,11 @@ export interface TopicsOptions {
   readonly prng: Prng;
   /** A broker may have damaged data, so readers may reject what they receive. */
   readonly mayBeDamaged: () => boolean;
-  readonly onAck: (topic: Topic, sent: Sent) => void;
+  readonly onAck: (topic: Topic, sent: SentRecord) => void;
 }
 
-export class Topics {
-  readonly #options: TopicsOptions;
+export class TopicsWorkload {
+  readonly #options: TopicsWorkloadOptions;
   readonly #live = new Map<string, Topic>();
   readonly #all: Topic[] = [];
   readonly deletedIds: Set<string> = new Set();
@@ -66,7 +66,7 @@ export class Topics {
   readonly #unsettled = new Set<Promise<void>>();
   #loops: Promise<void>[] = [];
 
-  constructor(options: TopicsOptions) {
+  constructor(options: TopicsWorkloadOptions) {
     this.#options = options;
   }
 
@@ -92,7 +92,7 @@ export class Topics {
         partitions,
         isBeingDeleted: false,
         followers: [],
-        history: new History(),
+        history: new ClientHistory(),
         retained: {
           bytes: 'retention.bytes' in config,
           ms: Number(config['retention.ms'] ?? 7 * 86_400_000),
@@ -102,7 +102,7 @@ export class Topics {
       };
       this.#live.set(name, topic);
       this.#all.push(topic);
-      if (plan.follows) topic.followers.push(new Reader('follower', topic, this.#options));
+      if (plan.follows) topic.followers.push(new TopicReader('follower', topic, this.#options));
     });
   }
 
@@ -150,7 +150,11 @@ export class Topics {
   ): Promise<void> {
     const { world } = this.#options;
     try {
-      const result = await world.within(`the call to ${what} a topic ends`, WITHIN_MS, call);
+      const result = await world.within(
+        `the call to ${what} a topic ends`,
+        LIVENESS_TIMEOUT_MS,
+        call,
+      );
       done?.(result);
       world.count(`change: ${what}`);
     } catch (error) {
@@ -221,13 +225,13 @@ export class Topics {
         ? Math.floor(WALL_EPOCH_MS + world.nowMs - prng.float() * plan.oldestMs)
         : undefined;
     topic.timestamps.set(id, timestamp ?? WALL_EPOCH_MS + world.nowMs);
-    const value = padded(id, prng.integer(0, plan.valueBytesMax));
+    const value = paddedValue(id, prng.integer(0, plan.valueBytesMax));
     const record = { topic: topic.name, partition, key: name, value };
     const settled = producer
       .send(timestamp === undefined ? record : { ...record, timestamp })
       .then(
         (receipt) => {
-          check(receipt.partition === partition, `${id} has a receipt of another partition`);
+          assertInRun(receipt.partition === partition, `${id} has a receipt of another partition`);
           sent.outcome = 'acknowledged';
           world.tally.acknowledged++;
           sent.offset = receipt.offset;
@@ -241,7 +245,7 @@ export class Topics {
     this.#unsettled.add(settled);
   }
 
-  #sendFailed(topic: Topic, sent: Sent, error: unknown): void {
+  #sendFailed(topic: Topic, sent: SentRecord, error: unknown): void {
     if (!(error instanceof RelevoError)) return this.#options.world.fail(error);
     sent.outcome = error.outcomeUnknown ? 'unknown' : 'failed';
     this.#options.world.tally[sent.outcome]++;
@@ -259,22 +263,27 @@ export class Topics {
    * may read a topic once more, without the SDK. It returns that reader's name in the topic's
    * `history`.
    */
-  async check(readPlainly?: (topic: Topic) => Promise<string>): Promise<Map<Topic, Extent[]>> {
-    const extents = new Map<Topic, Extent[]>();
+  async check(
+    readPlainly?: (topic: Topic) => Promise<string>,
+  ): Promise<Map<Topic, PartitionRange[]>> {
+    const extents = new Map<Topic, PartitionRange[]>();
     for (const topic of this.live) extents.set(topic, await this.#check(topic, readPlainly));
     return extents;
   }
 
-  async #check(topic: Topic, readPlainly?: (topic: Topic) => Promise<string>): Promise<Extent[]> {
+  async #check(
+    topic: Topic,
+    readPlainly?: (topic: Topic) => Promise<string>,
+  ): Promise<PartitionRange[]> {
     const { world, client } = this.#options;
     const readers = [
-      new Reader('reader', topic, this.#options),
+      new TopicReader('reader', topic, this.#options),
       ...this.#readOverKafka(topic, 'kafka-reader'),
     ];
     const ask = (at: 'earliest' | 'latest'): ReturnType<Relevo['admin']['listOffsets']> =>
       world.within(
         `the ${at} offsets are known`,
-        WITHIN_MS,
+        LIVENESS_TIMEOUT_MS,
         client.admin.listOffsets({ topic: topic.name, at }),
       );
     const ends = await ask('latest');
@@ -289,12 +298,12 @@ export class Topics {
       const why = (): string =>
         ends.map(({ partition, offset }) => `${one.next(partition)}/${offset}`).join(' ');
       const what = `the ${one.name} has read everything in ${topic.name}`;
-      await world.until(what, done, WITHIN_MS, why);
+      await world.until(what, done, LIVENESS_TIMEOUT_MS, why);
       await one.close();
     }
     const plain = await readPlainly?.(topic);
     const starts = await ask('earliest');
-    const extents = ends.map(({ partition, offset: end }): Extent => {
+    const extents = ends.map(({ partition, offset: end }): PartitionRange => {
       const start = starts.find((each) => each.partition === partition)?.offset ?? 0;
       return { partition, start, end };
     });
@@ -304,7 +313,7 @@ export class Topics {
     );
     const running = topic.followers.map(({ name }) => name);
     const anomalies = topic.history.check(complete, running, startOf);
-    report(anomalies.map((anomaly) => `${describeAnomaly(anomaly)} in ${topic.name}`));
+    failOnAnomalies(anomalies.map((anomaly) => `${describeAnomaly(anomaly)} in ${topic.name}`));
     this.#checkRetention(topic, extents);
     return extents;
   }
@@ -319,7 +328,7 @@ export class Topics {
   }
 
   /** Checks that retention has deleted only records that were old enough, allowing for clock jumps. */
-  #checkRetention(topic: Topic, extents: readonly Extent[]): void {
+  #checkRetention(topic: Topic, extents: readonly PartitionRange[]): void {
     if (topic.retained.bytes || topic.retained.ms < 86_400_000) return;
     const { world } = this.#options;
     const keptFromMs = WALL_EPOCH_MS + world.nowMs + CLOCK_JUMP_MAX_MS - topic.retained.ms;
@@ -342,7 +351,7 @@ const REREAD_MS = 200;
 /** Wall clocks jump by at most this much. */
 const CLOCK_JUMP_MAX_MS: number = 3 * 3_600_000;
 
-export interface Extent {
+export interface PartitionRange {
   readonly partition: number;
   readonly start: number;
   readonly end: number;
@@ -352,15 +361,15 @@ export interface Extent {
  * Reads a topic from the beginning. Continues after gaps left by retention and after records that
  * it rejects as damaged.
  */
-class Reader {
+class TopicReader {
   readonly name: string;
   readonly #topic: Topic;
-  readonly #options: TopicsOptions;
+  readonly #options: TopicsWorkloadOptions;
   readonly #consumer: Consumer;
   #closed = false;
   readonly #next = new Map<number, number>();
 
-  constructor(name: string, topic: Topic, options: TopicsOptions) {
+  constructor(name: string, topic: Topic, options: TopicsWorkloadOptions) {
     this.name = name;
     this.#topic = topic;
     this.#options = options;
@@ -400,7 +409,7 @@ class Reader {
     while (!this.#closed) {
       try {
         for await (const { partition, offset, value } of this.#consumer) {
-          this.#topic.history.read(this.name, { partition, offset, value: idOf(value) });
+          this.#topic.history.read(this.name, { partition, offset, value: idOfPaddedValue(value) });
           this.#next.set(partition, offset + 1);
         }
       } catch (error) {

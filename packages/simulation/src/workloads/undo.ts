@@ -20,10 +20,10 @@ import {
   initProducerIdRequest,
   produceRequest,
 } from '@relevo/rpc/gen/client/produce';
-import { check } from '../cluster/run.ts';
-import { WITHIN_MS, addressOf } from '../cluster/simulated-cluster.ts';
+import { assertInRun } from '../cluster/run.ts';
+import { LIVENESS_TIMEOUT_MS, addressOf } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
-import type { Rig } from './rig.ts';
+import type { ClusterFixture } from './rig.ts';
 import { checkReplicas } from './transactions/check-cluster.ts';
 import { checkLogs } from './transactions/check-logs.ts';
 import { TRANSACTION_TIMEOUT_MS } from './transactions/stage.ts';
@@ -53,8 +53,8 @@ class Progress {
   readonly done = new Set<string>();
 }
 
-export class UndoWorkload {
-  readonly #rig: Rig;
+export class TopicRestoreWorkload {
+  readonly #rig: ClusterFixture;
   readonly #ports: Ports;
   readonly #mayFill: boolean;
   readonly #prng: Prng;
@@ -65,7 +65,7 @@ export class UndoWorkload {
   #timestampMs: number | undefined;
   #count = 0;
 
-  private constructor(rig: Rig, ports: Ports, mayFill: boolean) {
+  private constructor(rig: ClusterFixture, ports: Ports, mayFill: boolean) {
     this.#rig = rig;
     this.#ports = ports;
     this.#mayFill = mayFill;
@@ -74,8 +74,11 @@ export class UndoWorkload {
   }
 
   /** Starts the workload. Set `mayFill` if a disk may run full, which makes brokers purge deleted topics early. */
-  static async start(rig: Rig, { mayFill }: { readonly mayFill: boolean }): Promise<UndoWorkload> {
-    const workload = new UndoWorkload(rig, await rig.world.boot('undo-producer'), mayFill);
+  static async start(
+    rig: ClusterFixture,
+    { mayFill }: { readonly mayFill: boolean },
+  ): Promise<TopicRestoreWorkload> {
+    const workload = new TopicRestoreWorkload(rig, await rig.world.boot('undo-producer'), mayFill);
     await workload.step();
     return workload;
   }
@@ -110,7 +113,10 @@ export class UndoWorkload {
   async #checkLogs(): Promise<void> {
     const { cluster } = this.#rig;
     const isOwn = (name: string): boolean => name.startsWith('undo-');
-    await cluster.until(() => [...cluster.unhealthy(), ...cluster.unstable().filter(isOwn)]);
+    await cluster.until(() => [
+      ...cluster.healthProblems(),
+      ...cluster.unstablePartitions().filter(isOwn),
+    ]);
     const logs = [...cluster.logs()];
     const own = logs.filter(([name]) => isOwn(name));
     // `checkLogs` takes each batch with a producer id as transactional, so clear the id of those
@@ -131,7 +137,7 @@ export class UndoWorkload {
       ...checkLogs(new Map([...states, ...transactional]), () => Infinity),
       ...checkReplicas(cluster, new Map(own), () => undefined),
     ];
-    check(found.length === 0, found.join('\n'));
+    assertInRun(found.length === 0, found.join('\n'));
   }
 
   #live(name: string): ModelTopic | undefined {
@@ -249,7 +255,7 @@ export class UndoWorkload {
     this.#forgetEvicted();
     const isRight =
       listed.every((one) => before.includes(one)) && hidden().every((one) => listed.includes(one));
-    check(isRight, `undo-list: ${listed.join()} are listed, not ${before.join()}`);
+    assertInRun(isRight, `undo-list: ${listed.join()} are listed, not ${before.join()}`);
   }
 
   /** Writes to a topic, checks its settings and records, and then writes one more record that stays unread. */
@@ -260,7 +266,10 @@ export class UndoWorkload {
       client.admin.describeTopic(name),
     );
     const setting = config.find((each) => each.name === SETTING)?.value;
-    check(setting === topic.setting, `undo-settings: ${name} has ${setting}, not ${topic.setting}`);
+    assertInRun(
+      setting === topic.setting,
+      `undo-settings: ${name} has ${setting}, not ${topic.setting}`,
+    );
     await this.#writeNumbered(topic);
     const last = await this.#write(topic);
     await this.#retry(`undo-stalled: ${name} is read`, () => this.#readAll(topic, last));
@@ -336,7 +345,7 @@ export class UndoWorkload {
       if (read.at(-1) === last) break;
     }
     const expected = [...values.keys()].filter((value) => values.get(value));
-    check(
+    assertInRun(
       read.join() === expected.join(),
       `undo-records: ${name} has ${read.join()}, not ${expected.join()}`,
     );
@@ -353,7 +362,7 @@ export class UndoWorkload {
     });
     for await (const record of consumer) {
       const value = String(record.value);
-      check(!group.done.has(value), `undo-offsets: ${value} of ${name} was committed before`);
+      assertInRun(!group.done.has(value), `undo-offsets: ${value} of ${name} was committed before`);
       group.seen.add(value);
       if (!hasSeenAll(topic, group)) continue;
       await consumer.commit();
@@ -369,7 +378,7 @@ export class UndoWorkload {
     if (hasSeenAll(topic, queue)) return;
     for await (const job of this.#rig.client.queue({ group: 'undo-workers', topics: [name] })) {
       const value = String(job.value);
-      check(!queue.done.has(value), `undo-jobs: ${value} of ${name} was accepted before`);
+      assertInRun(!queue.done.has(value), `undo-jobs: ${value} of ${name} was accepted before`);
       queue.seen.add(value);
       await job.accept();
       queue.done.add(value);
@@ -391,7 +400,7 @@ export class UndoWorkload {
       }
     };
     world.note('undo', 'scenario', what);
-    return world.within(what, WITHIN_MS, loop());
+    return world.within(what, LIVENESS_TIMEOUT_MS, loop());
   }
 }
 

@@ -18,11 +18,11 @@ export async function connectClient(
 }
 
 /** `p0-17 7 xxxxxxx`: an id, the length of the padding, and the padding. */
-export const padded = (id: string, length: number): string =>
+export const paddedValue = (id: string, length: number): string =>
   `${id} ${length} ${'x'.repeat(length)}`;
 
 /** Extracts the id from a record's padded value. A damaged value yields a text that equals no sent id. */
-export function idOf(value: Buffer | null): string {
+export function idOfPaddedValue(value: Buffer | null): string {
   if (value === null) return 'null';
   const head = value.subarray(0, 40).toString('latin1');
   const [id = '', length = ''] = head.split(' ', 2);

@@ -1,14 +1,14 @@
 /** Writes to a topic, where every send must succeed, and checks consumers and replicas against the acks. */
 import { partitionName } from '@relevo/base/ids';
 import type { ConsumedRecord, DefaultData, Producer, Relevo } from '@relevo/client';
-import { check } from '../cluster/run.ts';
-import { WITHIN_MS } from '../cluster/simulated-cluster.ts';
+import { assertInRun } from '../cluster/run.ts';
+import { LIVENESS_TIMEOUT_MS } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';
 import { readUntil } from './rig.ts';
-import type { Rig } from './rig.ts';
+import type { ClusterFixture } from './rig.ts';
 
 /** A text in every record value, by which a fault can recognise the network messages that carry records. */
-export const MARK = '~~~~~~~~';
+export const RECORD_MARKER = '~~~~~~~~';
 
 interface Written {
   readonly value: string;
@@ -17,24 +17,28 @@ interface Written {
 
 export class WrittenTopic {
   readonly name: string;
-  readonly #rig: Rig;
+  readonly #rig: ClusterFixture;
   readonly #producer: Producer;
   /** The acknowledged records, indexed by partition and offset. */
   readonly #written: Written[][] = [];
   #sent = 0;
 
   /** The topic must exist before the first write. */
-  constructor(rig: Rig, name: string) {
+  constructor(rig: ClusterFixture, name: string) {
     this.name = name;
     this.#rig = rig;
     this.#producer = rig.client.producer({ lingerMs: 0 });
   }
 
   static async create(
-    rig: Rig,
+    rig: ClusterFixture,
     options: Parameters<Relevo['admin']['createTopic']>[0],
   ): Promise<WrittenTopic> {
-    await rig.world.within('a topic is created', WITHIN_MS, rig.client.admin.createTopic(options));
+    await rig.world.within(
+      'a topic is created',
+      LIVENESS_TIMEOUT_MS,
+      rig.client.admin.createTopic(options),
+    );
     return new WrittenTopic(rig, options.topic);
   }
 
@@ -50,15 +54,15 @@ export class WrittenTopic {
   /** Resolves when a record with this much padding is acknowledged. */
   async write(partition: number, bytes = 0): Promise<void> {
     const { world } = this.#rig;
-    const value = `v${this.#sent++}${MARK}${'x'.repeat(bytes)}`;
+    const value = `v${this.#sent++}${RECORD_MARKER}${'x'.repeat(bytes)}`;
     const sent = this.#producer.send({ topic: this.name, partition, value });
     const { offset, leaderEpoch } = await world.within(
       `a record is written to ${this.name}`,
-      2 * WITHIN_MS,
+      2 * LIVENESS_TIMEOUT_MS,
       sent,
     );
     const written = (this.#written[partition] ??= []);
-    check(
+    assertInRun(
       written[offset] === undefined,
       `lost-write: ${this.#place(partition, offset)} was assigned twice`,
     );
@@ -108,11 +112,11 @@ export class WrittenTopic {
     const { client, cluster } = this.#rig;
     for (const { partition, offset } of await client.admin.listOffsets({ topic: this.name })) {
       const count = Object.keys(this.#written[partition] ?? []).length;
-      check(
+      assertInRun(
         offset === count,
         `P6: found ${offset} records, but ${count} were acknowledged in ${partitionName(this.name, partition)}`,
       );
-      await cluster.until(() => cluster.differences(this.name, partition, offset));
+      await cluster.until(() => cluster.replicaDifferences(this.name, partition, offset));
     }
   }
 
@@ -125,7 +129,7 @@ export class WrittenTopic {
     next: number,
   ): void {
     const place = this.#place(partition, offset);
-    check(offset === next, `L5: a reader got ${place}, but offset ${next} was next`);
+    assertInRun(offset === next, `L5: a reader got ${place}, but offset ${next} was next`);
     const wanted = this.#written[partition]?.[offset];
     // A record can be read before its producer has the acknowledgement. It is not compared then.
     if (

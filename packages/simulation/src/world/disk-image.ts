@@ -9,7 +9,7 @@ import type { Prng } from './prng.ts';
 export const SECTOR_BYTES = 512;
 
 /** A growable byte array. Its unused capacity is always filled with zeros. */
-export class GrowingBytes {
+export class GrowableBytes {
   #buffer: Uint8Array = new Uint8Array(0);
   size = 0;
   /** Counts overwrites and truncations. While it stays the same, bytes that were read earlier are still valid. */
@@ -43,7 +43,7 @@ export class GrowingBytes {
     return this.#buffer.subarray(start, Math.min(end, this.size));
   }
 
-  copyFrom(other: GrowingBytes): void {
+  copyFrom(other: GrowableBytes): void {
     this.rewrites++;
     this.#buffer = other.#buffer.slice(0, other.size);
     this.size = other.size;
@@ -56,8 +56,8 @@ type FileChange =
 
 export class FileNode {
   readonly kind = 'file';
-  readonly visible: GrowingBytes = new GrowingBytes();
-  readonly durable: GrowingBytes = new GrowingBytes();
+  readonly visible: GrowableBytes = new GrowableBytes();
+  readonly durable: GrowableBytes = new GrowableBytes();
   /** Changes that no sync has covered yet. */
   pending: FileChange[] = [];
   /** Whether the file still has a directory entry. Only then does it count as used space. */
@@ -68,7 +68,7 @@ export class DirectoryNode {
   readonly kind = 'directory';
   visible: Map<string, TreeNode> = new Map();
   readonly durable: Map<string, TreeNode> = new Map();
-  readonly pending: Set<NameChange> = new Set();
+  readonly pending: Set<DirectoryChange> = new Set();
   /** For each entry name, the sequence number of its last durable change, so that no older change undoes it. */
   readonly applied: Map<string, number> = new Map();
 }
@@ -83,7 +83,7 @@ interface NameEffect {
 }
 
 /** One atomic creation, removal or rename. `effects` lists the directory entries that it changes. */
-export interface NameChange {
+export interface DirectoryChange {
   readonly sequence: number;
   readonly effects: readonly NameEffect[];
 }
@@ -209,8 +209,8 @@ export class DiskImage {
     if (file.pending.length === 0) this.#dirtyFiles.delete(file);
   }
 
-  #pendingNames(): NameChange[] {
-    const changes = new Set<NameChange>();
+  #pendingNames(): DirectoryChange[] {
+    const changes = new Set<DirectoryChange>();
     const walk = (directory: DirectoryNode): void => {
       for (const change of directory.pending) changes.add(change);
       for (const children of [directory.visible, directory.durable]) {
@@ -237,7 +237,7 @@ function otherSpellings({ directory, name, node }: NameEffect): NameEffect[] {
 const keepsPrefix = (mode: CrashMode, inPrefix: boolean): boolean =>
   mode === 'keepAll' || (mode === 'keepPrefix' && inPrefix);
 
-function settle(change: NameChange, keep: boolean): void {
+function settle(change: DirectoryChange, keep: boolean): void {
   for (const { directory, name, node } of change.effects) {
     directory.pending.delete(change);
     if (!keep || (directory.applied.get(name) ?? 0) > change.sequence) continue;
@@ -247,7 +247,7 @@ function settle(change: NameChange, keep: boolean): void {
   }
 }
 
-function applyToFile(bytes: GrowingBytes, change: FileChange): void {
+function applyToFile(bytes: GrowableBytes, change: FileChange): void {
   if ('truncateTo' in change) bytes.truncate(change.truncateTo);
   else bytes.write(change.bytes, change.position);
 }
@@ -262,7 +262,7 @@ function crashFile(file: FileNode, mode: CrashMode, prng: Prng): void {
   file.pending = [];
 }
 
-function crashChange(bytes: GrowingBytes, change: FileChange, prng: Prng): void {
+function crashChange(bytes: GrowableBytes, change: FileChange, prng: Prng): void {
   const outcome = prng.pick(['kept', 'lost', 'torn']);
   if (outcome === 'kept') applyToFile(bytes, change);
   else if (outcome === 'torn') tear(bytes, change, prng);
@@ -271,7 +271,7 @@ function crashChange(bytes: GrowingBytes, change: FileChange, prng: Prng): void 
 /**
  * Some sectors of the write arrive. Sometimes only the new file size does, and the data is zeros.
  */
-function tear(bytes: GrowingBytes, change: FileChange, prng: Prng): void {
+function tear(bytes: GrowableBytes, change: FileChange, prng: Prng): void {
   if ('truncateTo' in change) return;
   const end = change.position + change.bytes.length;
   if (prng.chance(0.2)) bytes.grow(end);

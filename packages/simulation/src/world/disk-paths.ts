@@ -2,14 +2,14 @@
 import { DiskError } from '@relevo/base/ports';
 import { utf8Encode } from '@relevo/base/bytes';
 
-export const partsOf = (path: string): string[] =>
+export const pathSegments = (path: string): string[] =>
   path.split('/').filter((part) => part !== '' && part !== '.');
 
 /** The longest file name that common file systems allow. */
 const NAME_BYTES_MAX = 255;
 
 /** Checks a name that will be created. */
-export function checkName(path: string, name: string): void {
+export function checkFileName(path: string, name: string): void {
   const { length } = utf8Encode(name);
   if (length <= NAME_BYTES_MAX) return;
   throw new DiskError(
@@ -19,5 +19,5 @@ export function checkName(path: string, name: string): void {
   );
 }
 
-export const missing = (path: string): DiskError =>
+export const notFoundError = (path: string): DiskError =>
   new DiskError('NOT_FOUND', path, `${path} does not exist`);

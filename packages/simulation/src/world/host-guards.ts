@@ -155,7 +155,7 @@ export function uninstallHostGuards(): void {
 }
 
 /** Runs `batch`, during which any use of the real clock, randomness or I/O throws. */
-export function withoutHost<Result>(batch: () => Result): Result {
+export function withHostGuards<Result>(batch: () => Result): Result {
   inside++;
   try {
     return batch();

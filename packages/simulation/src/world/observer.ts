@@ -1,18 +1,18 @@
 /** Hooks by which the transcript and the coverage report watch a run, without affecting it. */
-export interface Observer {
+export interface RunObserver {
   /** A line for the transcript. */
   note(timeMs: number, kind: string, target: string, text: string): void;
   /** A decoded message, or the error with which a call has ended. */
   received(message: unknown): void;
 }
 
-let current: Observer | undefined;
+let current: RunObserver | undefined;
 
-export const observer = (): Observer | undefined => current;
+export const currentObserver = (): RunObserver | undefined => current;
 
 /** Sets the global observer while `body` runs. One is enough, since simulations never run concurrently. */
 export async function withObserver<Result>(
-  watching: Observer,
+  watching: RunObserver,
   body: () => Promise<Result>,
 ): Promise<Result> {
   current = watching;

@@ -4,7 +4,7 @@
  * ns, whereas a turn of the real event loop, which is the fallback, takes 1,500 ns. It still yields
  * to the real event loop regularly, so that the test runner keeps working.
  */
-import { installHostGuards, uninstallHostGuards, withoutHost } from './host-guards.ts';
+import { installHostGuards, uninstallHostGuards, withHostGuards } from './host-guards.ts';
 import type { Scheduler } from './scheduler.ts';
 
 // The real `setImmediate`, saved before the guards against real timers are installed.
@@ -56,13 +56,13 @@ export function runLoop(options: RunLoopOptions): Promise<void> {
     const stepper = new Stepper(options);
     let drain: Drain | undefined;
     const turn = (): void => {
-      const more = withoutHost(() => stepper.batch(drain));
+      const more = withHostGuards(() => stepper.batch(drain));
       if (more) hostTurn(turn);
       else finish();
     };
     hostTurn(() => {
       drain = findDrain();
-      withoutHost(() => stepper.guard(options.start));
+      withHostGuards(() => stepper.guard(options.start));
       hostTurn(turn);
     });
   });

@@ -31,7 +31,7 @@ export interface ScheduledEvent {
   run: (() => void) | undefined;
 }
 
-export interface EventFacts {
+export interface EventDescription {
   readonly kind: string;
   readonly target: string;
   /** A number that identifies the event's content, such as a length. It goes into the hash that checks determinism. */
@@ -51,7 +51,7 @@ export class Scheduler {
   /** For checkers: called after each event of a process, when its microtasks have run. */
   afterEvent: ((owner: EventOwner) => void) | undefined;
   /** Called for each event that is scheduled, even if it is cancelled later. */
-  onSchedule: ((facts: EventFacts) => void) | undefined;
+  onSchedule: ((facts: EventDescription) => void) | undefined;
   #lastOwner: EventOwner | undefined;
   #nowUs = 0;
   #sequence = 0;
@@ -79,7 +79,7 @@ export class Scheduler {
   }
 
   /** Runs `run` after `delayUs`, rounded up to whole microseconds. */
-  after(delayUs: number, facts: EventFacts, run: () => void): ScheduledEvent {
+  after(delayUs: number, facts: EventDescription, run: () => void): ScheduledEvent {
     assert(delayUs >= 0, 'an event is not in the past', { delayUs, kind: facts.kind });
     const event = this.#make(this.#nowUs + Math.ceil(delayUs), facts, run);
     this.#push(event);
@@ -87,7 +87,7 @@ export class Scheduler {
   }
 
   /** Runs `run` after the events already queued for now, but before any later event. */
-  soon(facts: EventFacts, run: () => void): void {
+  soon(facts: EventDescription, run: () => void): void {
     this.#soon.push(this.#make(this.#nowUs, facts, run));
   }
 
@@ -142,7 +142,7 @@ export class Scheduler {
   }
 
   /** The owner of the current event computes for this long. Its other events wait until then. */
-  spend(owner: EventOwner, us: number): void {
+  spendCpuTime(owner: EventOwner, us: number): void {
     owner.busyUntilUs = Math.max(this.#nowUs, owner.busyUntilUs ?? 0) + Math.ceil(us);
   }
 
@@ -159,7 +159,7 @@ export class Scheduler {
     this.#push(event);
   }
 
-  #make(timeUs: number, facts: EventFacts, run: () => void): ScheduledEvent {
+  #make(timeUs: number, facts: EventDescription, run: () => void): ScheduledEvent {
     this.onSchedule?.(facts);
     return {
       timeUs,

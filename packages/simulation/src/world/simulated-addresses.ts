@@ -7,7 +7,7 @@
  * Packets to an unused address get no reply. Each host caches its DNS answers, including negative
  * ones, and refreshes each of them once per TTL, at a different time than other hosts.
  */
-import { observer } from './observer.ts';
+import { currentObserver } from './observer.ts';
 import type { Prng } from './prng.ts';
 import type { Scheduler } from './scheduler.ts';
 
@@ -93,6 +93,6 @@ export class SimulatedAddresses {
   #publish(name: string, ip: string | undefined): void {
     const sinceMs = this.#scheduler.nowMs;
     this.#hosts.get(name)?.records.unshift({ sinceMs, ip });
-    observer()?.note(sinceMs, 'fault', name, `its address is now: ${ip ?? 'none'}`);
+    currentObserver()?.note(sinceMs, 'fault', name, `its address is now: ${ip ?? 'none'}`);
   }
 }

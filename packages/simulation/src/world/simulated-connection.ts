@@ -89,7 +89,7 @@ export interface LinkProfile {
 }
 
 /** One direction between two hosts. */
-export class Link {
+export class NetworkLink {
   readonly from: NetworkHost;
   readonly to: NetworkHost;
   readonly overhear: (packet: Packet) => void;
@@ -98,7 +98,7 @@ export class Link {
   distanceMs = 0;
   blocked = false;
   /** The packet queues that are waiting for this link to be unblocked. */
-  readonly stalled: Set<Lane> = new Set();
+  readonly stalled: Set<PacketQueue> = new Set();
   readonly #prng: Prng;
 
   constructor(
@@ -166,15 +166,15 @@ export class NetworkHost {
 }
 
 /** One direction, first in, first out. Packets wait while the link is blocked. */
-export class Lane {
+export class PacketQueue {
   readonly #scheduler: Scheduler;
-  readonly link: Link;
+  readonly link: NetworkLink;
   readonly #receiver: ConnectionEnd;
   readonly #queue: { packet: Packet; dueUs: number }[] = [];
   #scheduled = false;
   #busyUntilUs = 0;
 
-  constructor(scheduler: Scheduler, link: Link, receiver: ConnectionEnd) {
+  constructor(scheduler: Scheduler, link: NetworkLink, receiver: ConnectionEnd) {
     this.#scheduler = scheduler;
     this.link = link;
     this.#receiver = receiver;
@@ -200,7 +200,7 @@ export class Lane {
   }
 
   /** Schedules the packets in flight again. Their delivery events were dropped when the receiving process died. */
-  orphan(): void {
+  rescheduleInFlight(): void {
     this.#scheduled = false;
     this.#scheduleHead();
   }
@@ -249,7 +249,7 @@ export class ConnectionEnd {
   readonly label: string;
   readonly #connection: Connection;
   handler: PacketHandler | undefined;
-  lanes: readonly Lane[] = [];
+  lanes: readonly PacketQueue[] = [];
   /** `dead`: the process is gone, and the peer has not been told. */
   state: 'open' | 'closed' | 'dead' = 'open';
   /** True while a keepalive timer runs for this end of the connection. */
@@ -290,7 +290,7 @@ export class ConnectionEnd {
     if (this.state === 'dead' && this.#hasHost()) {
       // The host has restarted, so its kernel does not know this connection.
       this.state = 'closed';
-      this.#sayReset('no such connection');
+      this.#sendReset('no such connection');
     }
     if (this.state !== 'open') return;
     if (packet.kind === 'reset') this.break(packet.reason);
@@ -309,7 +309,7 @@ export class ConnectionEnd {
     if (this.state !== 'open') return;
     if (options.dropInFlight) for (const lane of this.lanes) lane.clear();
     this.close();
-    this.#sayReset(reason);
+    this.#sendReset(reason);
   }
 
   /** Kills this end without telling the peer. Later packets get a reset if `hasHost()`: some host has its IP. */
@@ -318,7 +318,7 @@ export class ConnectionEnd {
     this.#hasHost = hasHost;
     for (const lane of this.lanes) lane.clear();
     this.state = 'dead';
-    for (const lane of this.peer.lanes) lane.orphan();
+    for (const lane of this.peer.lanes) lane.rescheduleInFlight();
   }
 
   close(): void {
@@ -326,7 +326,7 @@ export class ConnectionEnd {
     this.#connection.forget(this);
   }
 
-  #sayReset(reason: string): void {
+  #sendReset(reason: string): void {
     // The first reset to arrive ends the connection, so it must not overtake packets in other lanes.
     const notBeforeUs = Math.max(...this.lanes.map((lane) => lane.lastDueUs)) + 1;
     for (const lane of this.lanes) lane.push({ kind: 'reset', stream: 0, reason }, notBeforeUs);

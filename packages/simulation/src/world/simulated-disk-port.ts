@@ -7,7 +7,7 @@ import { DiskError } from '@relevo/base/ports';
 import type { DirectoryEntry, Disk, DiskFile } from '@relevo/base/ports';
 import { DirectoryNode, FileNode } from './disk-image.ts';
 import type { DiskImage, TreeNode } from './disk-image.ts';
-import { checkName, missing, partsOf } from './disk-paths.ts';
+import { checkFileName, notFoundError, pathSegments } from './disk-paths.ts';
 import type { EventOwner } from './scheduler.ts';
 
 export type OpenMode = 'create' | 'existing' | 'readOnly';
@@ -23,7 +23,7 @@ export type DiskOperation =
   | 'syncDirectory';
 
 /** The part of `SimulatedDisk` that a process's `Disk` implementation needs. */
-export interface PortedDisk {
+export interface DiskBackend {
   readonly image: DiskImage;
   readonly capacityBytes: number;
   readonly usedBytes: number;
@@ -55,12 +55,12 @@ function assertAlive(owner: EventOwner | undefined, what: string): void {
 }
 
 export class SimulatedDiskPort implements Disk {
-  readonly #disk: PortedDisk;
+  readonly #disk: DiskBackend;
   readonly #owner: EventOwner | undefined;
   readonly #spend: (bytes: number) => void;
 
   constructor(
-    disk: PortedDisk,
+    disk: DiskBackend,
     owner: EventOwner | undefined,
     spend: (bytes: number) => void = () => undefined,
   ) {
@@ -78,7 +78,7 @@ export class SimulatedDiskPort implements Disk {
     if (node?.kind === 'directory') throw new DiskError('IO', path, `${path} is a directory`);
     if (node === undefined) {
       const { directory, name } = disk.parent(path);
-      if (mode !== 'create') throw missing(path);
+      if (mode !== 'create') throw notFoundError(path);
       node = new FileNode();
       disk.image.rename([{ directory, name, node }]);
     }
@@ -99,11 +99,11 @@ export class SimulatedDiskPort implements Disk {
   makeDirectory(path: string): void {
     assertAlive(this.#owner, `make ${path}`);
     let directory = this.#disk.image.root;
-    for (const name of partsOf(path)) {
+    for (const name of pathSegments(path)) {
       let node = directory.visible.get(this.#disk.image.spelling(directory, name));
       if (node?.kind === 'file') throw new DiskError('EXISTS', path, `${name} is a file`);
       if (node === undefined) {
-        checkName(path, name);
+        checkFileName(path, name);
         node = new DirectoryNode();
         this.#disk.image.rename([{ directory, name, node }]);
       }
@@ -129,7 +129,7 @@ export class SimulatedDiskPort implements Disk {
     const disk = this.#disk;
     disk.check('rename', from);
     const node = disk.lookup(from);
-    if (node === undefined) throw missing(from);
+    if (node === undefined) throw notFoundError(from);
     const source = disk.parent(from);
     const target = disk.parent(to);
     const replaced = target.directory.visible.get(target.name);
@@ -213,7 +213,7 @@ export class SimulatedDiskPort implements Disk {
 
 class SimulatedFile implements DiskFile {
   readonly path: string;
-  readonly #disk: PortedDisk;
+  readonly #disk: DiskBackend;
   readonly #owner: EventOwner | undefined;
   readonly #node: FileNode;
   readonly #mode: OpenMode;
@@ -221,7 +221,7 @@ class SimulatedFile implements DiskFile {
   #closed = false;
 
   constructor(
-    disk: PortedDisk,
+    disk: DiskBackend,
     owner: EventOwner | undefined,
     facts: {
       readonly path: string;
@@ -253,7 +253,7 @@ class SimulatedFile implements DiskFile {
     const size = this.#node.visible.size;
     this.#disk.account(this.#node, this.path, Math.max(size, position + bytes.length));
     this.#disk.image.write(this.#node, bytes, position);
-    if (!this.#disk.tails.delete(this)) this.#tell(bytes);
+    if (!this.#disk.tails.delete(this)) this.#notifyListeners(bytes);
     this.#spend(bytes.length);
   }
 
@@ -272,10 +272,10 @@ class SimulatedFile implements DiskFile {
   willAppend(bytes: Uint8Array): void {
     this.#checkWritable('write');
     this.#disk.tails.add(this);
-    this.#tell(bytes);
+    this.#notifyListeners(bytes);
   }
 
-  #tell(bytes: Uint8Array): void {
+  #notifyListeners(bytes: Uint8Array): void {
     for (const listener of this.#disk.writeListeners) listener(this.path, bytes);
   }
 

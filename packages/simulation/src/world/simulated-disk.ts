@@ -8,9 +8,9 @@ import { DiskError } from '@relevo/base/ports';
 import type { DirectoryEntry, Disk, DiskErrorCode, DiskFile } from '@relevo/base/ports';
 import { DirectoryNode, DiskImage } from './disk-image.ts';
 import type { CrashMode, FileNode, TreeNode } from './disk-image.ts';
-import { checkName, missing, partsOf } from './disk-paths.ts';
+import { checkFileName, notFoundError, pathSegments } from './disk-paths.ts';
 import { SimulatedDiskPort } from './simulated-disk-port.ts';
-import type { DiskOperation, PortedDisk } from './simulated-disk-port.ts';
+import type { DiskOperation, DiskBackend } from './simulated-disk-port.ts';
 import type { Prng } from './prng.ts';
 import type { EventOwner, Scheduler } from './scheduler.ts';
 
@@ -63,7 +63,7 @@ export interface DiskErrorRates {
   datasync: number;
 }
 
-export class SimulatedDisk implements PortedDisk {
+export class SimulatedDisk implements DiskBackend {
   readonly name: string;
   readonly image: DiskImage = new DiskImage();
   readonly #prng: Prng;
@@ -215,20 +215,20 @@ export class SimulatedDisk implements PortedDisk {
 
   file(path: string): FileNode {
     const node = this.lookup(path);
-    if (node?.kind !== 'file') throw missing(path);
+    if (node?.kind !== 'file') throw notFoundError(path);
     return node;
   }
 
   directory(path: string): DirectoryNode {
     const node = this.lookup(path);
-    if (node === undefined) throw missing(path);
+    if (node === undefined) throw notFoundError(path);
     if (node.kind !== 'directory') throw new DiskError('IO', path, `${path} is not a directory`);
     return node;
   }
 
   lookup(path: string): TreeNode | undefined {
     let node: TreeNode = this.image.root;
-    for (const part of partsOf(path)) {
+    for (const part of pathSegments(path)) {
       const child: TreeNode | undefined =
         node.kind === 'directory' ? node.visible.get(this.image.spelling(node, part)) : undefined;
       if (child === undefined) return undefined;
@@ -241,7 +241,7 @@ export class SimulatedDisk implements PortedDisk {
    * The parent directory of `path`, whether or not `path` exists, and the last part of the path.
    */
   parent(path: string): { directory: DirectoryNode; name: string } {
-    const parts = partsOf(path);
+    const parts = pathSegments(path);
     const name = parts.pop();
     if (name === undefined)
       throw new DiskError(
@@ -249,7 +249,7 @@ export class SimulatedDisk implements PortedDisk {
         path,
         'the root directory cannot be created, renamed or removed',
       );
-    checkName(path, name);
+    checkFileName(path, name);
     const directory = this.directory(`/${parts.join('/')}`);
     return { directory, name: this.image.spelling(directory, name) };
   }
@@ -316,7 +316,7 @@ export class SimulatedDisk implements PortedDisk {
 
   lock(directory: string, owner: EventOwner | undefined): { release(): void } {
     this.directory(directory);
-    const key = partsOf(directory).join('/');
+    const key = pathSegments(directory).join('/');
     if (this.#locks.has(key)) {
       throw new DiskError('LOCKED', directory, `another process uses ${directory}; stop it first`);
     }

@@ -13,7 +13,7 @@ import type {
 } from './simulated-connection.ts';
 import type { SimulatedNetwork } from './simulated-network.ts';
 import { SimulatedStream } from './simulated-stream.ts';
-import { isExpected, toRpcError, toWire } from './wire-error.ts';
+import { isOperationalError, toRpcError, toWireError } from './wire-error.ts';
 
 type OpenPacket = Extract<Packet, { kind: 'open' }>;
 
@@ -147,7 +147,7 @@ class ServerSession implements PacketHandler {
   }
 
   #reply(stream: number, error: RpcError | undefined, body: Uint8Array | undefined): void {
-    this.#end.send({ kind: 'status', stream, body, error: error && toWire(error) });
+    this.#end.send({ kind: 'status', stream, body, error: error && toWireError(error) });
   }
 
   #open(packet: OpenPacket): void {
@@ -258,7 +258,7 @@ class ServerSession implements PacketHandler {
         kind: 'status',
         stream: id,
         body: undefined,
-        error: toWire(error),
+        error: toWireError(error),
       }),
       released: () => {
         this.#streams.delete(id);
@@ -275,7 +275,7 @@ class ServerSession implements PacketHandler {
   }
 
   #failure(thrown: unknown): RpcError {
-    if (!isExpected(thrown)) this.#listener.network.onBug(thrown);
+    if (!isOperationalError(thrown)) this.#listener.network.onBug(thrown);
     return toRpcError(thrown);
   }
 }

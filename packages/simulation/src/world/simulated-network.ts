@@ -6,11 +6,11 @@
  */
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import type { ProbeResult } from '@relevo/base/ports';
-import { observer } from './observer.ts';
+import { currentObserver } from './observer.ts';
 import type { Prng } from './prng.ts';
 import type { EventOwner, Scheduler } from './scheduler.ts';
 import { SimulatedAddresses } from './simulated-addresses.ts';
-import { Connection, Lane, Link, NetworkHost } from './simulated-connection.ts';
+import { Connection, PacketQueue, NetworkLink, NetworkHost } from './simulated-connection.ts';
 import type { Acceptor, ConnectionEnd, LinkProfile, Packet } from './simulated-connection.ts';
 
 /** A gRPC server disconnects a paused client after `keepaliveMs` times this, as its ping goes unanswered. */
@@ -104,7 +104,7 @@ export class SimulatedNetwork {
   #profile: LinkProfile;
   readonly #laneCount: number;
   readonly #hosts: Map<string, NetworkHost> = new Map();
-  readonly #links: Map<string, Link> = new Map();
+  readonly #links: Map<string, NetworkLink> = new Map();
   readonly #connections: Set<Connection> = new Set();
 
   constructor(options: NetworkOptions) {
@@ -136,11 +136,11 @@ export class SimulatedNetwork {
     return this.#connections.size;
   }
 
-  link(from: NetworkHost, to: NetworkHost): Link {
+  link(from: NetworkHost, to: NetworkHost): NetworkLink {
     const key = `${from.name}>${to.name}`;
     let link = this.#links.get(key);
     if (link === undefined) {
-      link = new Link(from, to, this.#profile, this.prng.split(`link/${key}`), (packet) =>
+      link = new NetworkLink(from, to, this.#profile, this.prng.split(`link/${key}`), (packet) =>
         this.overhear?.(from.name, to.name, packet),
       );
       this.#links.set(key, link);
@@ -168,7 +168,7 @@ export class SimulatedNetwork {
     const link = this.link(this.host(from), this.host(to));
     if (link.blocked === blocked) return;
     link.blocked = blocked;
-    observer()?.note(
+    currentObserver()?.note(
       this.scheduler.nowMs,
       blocked ? 'cut' : 'mended',
       'network',
@@ -190,7 +190,7 @@ export class SimulatedNetwork {
   /** Unblocks every link. */
   heal(): void {
     for (const link of this.#links.values()) link.blocked = false;
-    observer()?.note(this.scheduler.nowMs, 'mended', 'network', 'all links');
+    currentObserver()?.note(this.scheduler.nowMs, 'mended', 'network', 'all links');
     this.#linksChanged();
   }
 
@@ -250,10 +250,10 @@ export class SimulatedNetwork {
 
   /** If the connection is silent in either direction for the keepalive time, this end closes it. */
   #watch(end: ConnectionEnd): void {
-    if (end.state !== 'open' || end.watched || this.#isWhole(end)) return;
+    if (end.state !== 'open' || end.watched || this.#isReachable(end)) return;
     end.watched = true;
     this.#closeIfSilent(end, this.keepaliveMs * this.prng.between(0.8, 1.2), () => {
-      end.watched = !this.#isWhole(end);
+      end.watched = !this.#isReachable(end);
       return end.watched;
     });
   }
@@ -265,11 +265,11 @@ export class SimulatedNetwork {
     const check = (): void => {
       if (end.state !== 'open') return;
       const holds = end.handler?.holds;
-      if (!isSilent()) holds?.heard();
-      else if (holds?.outlast(this.scheduler.nowMs - sinceMs) === true)
+      if (!isSilent()) holds?.onPingAnswered();
+      else if (holds?.shouldKeepAlive(this.scheduler.nowMs - sinceMs) === true)
         this.scheduler.after(1000 * HOLD_CHECK_MS, facts, check);
       else {
-        end.abort('keepalive timed out', { dropInFlight: !this.#isWhole(end) });
+        end.abort('keepalive timed out', { dropInFlight: !this.#isReachable(end) });
         end.handler?.onBroken('keepalive timed out');
       }
     };
@@ -277,7 +277,7 @@ export class SimulatedNetwork {
   }
 
   /** Whether a ping would be answered. A restarted host does not know its old connections. */
-  #isWhole(end: ConnectionEnd): boolean {
+  #isReachable(end: ConnectionEnd): boolean {
     if (end.peer.state === 'dead') return false;
     const there = end.lanes[0]?.link;
     const back = end.peer.lanes[0]?.link;
@@ -376,8 +376,8 @@ export class SimulatedNetwork {
     });
     const there = this.link(from.host, listener.host);
     const back = this.link(listener.host, from.host);
-    connection.client.lanes = this.#lanes(there, connection.server);
-    connection.server.lanes = this.#lanes(back, connection.client);
+    connection.client.lanes = this.#packetQueues(there, connection.server);
+    connection.server.lanes = this.#packetQueues(back, connection.client);
     for (const end of [connection.client, connection.server])
       end.ip = this.addresses.of(end.owner.host) ?? '';
     this.#connections.add(connection);
@@ -385,8 +385,11 @@ export class SimulatedNetwork {
     return connection.client;
   }
 
-  #lanes(link: Link, receiver: ConnectionEnd): Lane[] {
-    return Array.from({ length: this.#laneCount }, () => new Lane(this.scheduler, link, receiver));
+  #packetQueues(link: NetworkLink, receiver: ConnectionEnd): PacketQueue[] {
+    return Array.from(
+      { length: this.#laneCount },
+      () => new PacketQueue(this.scheduler, link, receiver),
+    );
   }
 }
 

@@ -61,8 +61,8 @@ const TIMER_SLACK_US = 500;
 
 /** A memory pool that overwrites each returned buffer, so that a use after release is noticed. */
 const simulatedMemory: Memory = {
-  take: (length) => new Uint8Array(length),
-  give: (bytes) => void bytes.fill(0xdb),
+  acquire: (length) => new Uint8Array(length),
+  release: (bytes) => void bytes.fill(0xdb),
 };
 
 export class SimulatedProcess {
@@ -212,7 +212,7 @@ export class SimulatedProcess {
 
   #spend(owner: EventOwner, bytes: number): void {
     if (this.cpuNsPerByte > 0)
-      this.#deps.scheduler.spend(owner, (bytes * this.cpuNsPerByte) / 1_000);
+      this.#deps.scheduler.spendCpuTime(owner, (bytes * this.cpuNsPerByte) / 1_000);
   }
 
   #makeClock(owner: EventOwner): Clock {

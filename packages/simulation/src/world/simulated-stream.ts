@@ -8,7 +8,7 @@
  */
 import { RpcError } from '@relevo/base/ports';
 import type { Codec, MessageStream, StreamEvents } from '@relevo/base/ports';
-import { observer } from './observer.ts';
+import { currentObserver } from './observer.ts';
 import type { ConnectionEnd, Packet } from './simulated-connection.ts';
 import type { SimulatedNetwork } from './simulated-network.ts';
 import type { EventOwner } from './scheduler.ts';
@@ -223,7 +223,7 @@ export class SimulatedStream<In, Out> implements MessageStream<Out> {
     let message: In;
     try {
       message = this.#options.decoder.decode(body);
-      observer()?.received(message);
+      currentObserver()?.received(message);
     } catch (error) {
       this.cancel(this.#options.undecodable(error));
       return;

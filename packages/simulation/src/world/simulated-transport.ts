@@ -17,14 +17,14 @@ import type {
 } from '@relevo/base/ports';
 import { rpcErrorOf } from '@relevo/base/rpc-error';
 import type { Login } from '@relevo/client/internal';
-import { observer } from './observer.ts';
+import { currentObserver } from './observer.ts';
 import type { EventOwner } from './scheduler.ts';
 import type { ConnectionEnd, NetworkHost, Packet, PacketHandler } from './simulated-connection.ts';
 import { SimulatedListener } from './simulated-listener.ts';
 import { DIAL_FAILURES, parseAddress } from './simulated-network.ts';
 import type { DialResult, SimulatedNetwork } from './simulated-network.ts';
 import { SimulatedStream } from './simulated-stream.ts';
-import { fromWire } from './wire-error.ts';
+import { fromWireError } from './wire-error.ts';
 
 /** While a call is unanswered, the channel checks this often whether the peer has a new IP address. */
 const SILENCE_MS = 500;
@@ -220,8 +220,8 @@ class SimulatedChannel implements Channel, PacketHandler {
     else if (packet.kind === 'credit') entry?.stream.onCredit(packet.bytes);
     else if (packet.kind === 'status') {
       this.#answers.get(packet.stream)?.(packet.body);
-      observer()?.received(packet.error);
-      entry?.stream.onLast(packet.error && fromWire(packet.error));
+      currentObserver()?.received(packet.error);
+      entry?.stream.onLast(packet.error && fromWireError(packet.error));
     } else if (packet.kind === 'goaway') this.#end = undefined;
   }
 
@@ -387,7 +387,7 @@ function resolveWith<Response>(
   }
   try {
     const response = method.response.decode(body);
-    observer()?.received(response);
+    currentObserver()?.received(response);
     resolve(response);
   } catch (error) {
     reject(new RpcError('INTERNAL', `the answer cannot be decoded: ${String(error)}`));

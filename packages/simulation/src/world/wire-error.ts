@@ -5,7 +5,7 @@ import { RpcError } from '@relevo/base/ports';
 import { ErrorDetailCodec, errorDetail } from '@relevo/rpc/gen/common/errors';
 import type { WireError } from './simulated-connection.ts';
 
-export function toWire(error: RpcError): WireError {
+export function toWireError(error: RpcError): WireError {
   const { status, message, code, detail } = error;
   return { status, message, code, detail: detail?.slice() ?? encodedCode(code) };
 }
@@ -15,7 +15,7 @@ const encodedCode = (code: ErrorCode | undefined): Uint8Array | undefined =>
     ? undefined
     : ErrorDetailCodec.encode(errorDetail({ code: ERRORS[code].number }));
 
-export const fromWire = (error: WireError): RpcError =>
+export const fromWireError = (error: WireError): RpcError =>
   new RpcError(error.status, error.message, { code: error.code, detail: error.detail });
 
 /** Converts what a handler threw to the error that the caller gets. */
@@ -28,5 +28,5 @@ export function toRpcError(thrown: unknown): RpcError {
 }
 
 /** An operational failure. Anything else that a handler throws is a bug. */
-export const isExpected = (thrown: unknown): boolean =>
+export const isOperationalError = (thrown: unknown): boolean =>
   thrown instanceof RpcError || thrown instanceof ApiError;

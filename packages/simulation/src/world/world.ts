@@ -13,7 +13,7 @@ import { createHmac } from 'node:crypto';
 import { messageOf } from '@relevo/base/errors';
 import type { Clock, HmacSha256, LogFields, Logger, Ports } from '@relevo/base/ports';
 import { crc32c } from '@relevo/record/crc32c';
-import { observer } from './observer.ts';
+import { currentObserver } from './observer.ts';
 import { Prng } from './prng.ts';
 import { runLoop } from './run-loop.ts';
 import { Scheduler } from './scheduler.ts';
@@ -56,7 +56,7 @@ export interface WorldOptions {
 }
 
 /** What the workloads and the checkers of a run count. */
-export interface Tally {
+export interface RunCounters {
   acknowledged: number;
   unknown: number;
   failed: number;
@@ -82,12 +82,12 @@ export class SimulationFailure extends Error {
   }
 }
 
-export interface Directions {
+export interface CutDirections {
   readonly out: boolean;
   readonly into: boolean;
 }
 
-const BOTH: Directions = { out: true, into: true };
+const BOTH: CutDirections = { out: true, into: true };
 const LEVELS: readonly LogLevel[] = ['debug', 'info', 'warn', 'error'];
 /** Debug messages that are output at any log level, because faults wait for them or checkers count them. */
 const ALWAYS_HEARD: ReadonlySet<string> = new Set(['in-sync set grown', 'in-sync set shrunk']);
@@ -107,7 +107,7 @@ export class World {
   readonly scheduler: Scheduler;
   readonly network: SimulatedNetwork;
   readonly logListeners: Set<(line: LogLine) => void> = new Set();
-  readonly tally: Tally = {
+  readonly tally: RunCounters = {
     acknowledged: 0,
     unknown: 0,
     failed: 0,
@@ -119,7 +119,7 @@ export class World {
   readonly coverage: Record<string, number> = {};
   /** The racks from which each consumer picks its `client.rack`, so that it may fetch from followers. */
   readerRacks: readonly string[] = [];
-  /** The round-trip time between distant nodes. `overDistance` lengthens timeouts in proportion to it. */
+  /** The round-trip time between distant nodes. `withDistanceAllowance` lengthens timeouts in proportion to it. */
   roundTripMs = 0;
   readonly #options: WorldOptions;
   readonly #processes: Map<string, SimulatedProcess> = new Map();
@@ -145,7 +145,7 @@ export class World {
   }
 
   /** Lengthens a timeout for the latency between distant nodes, as the brokers lengthen their session timeout. */
-  overDistance(timeoutMs: number): number {
+  withDistanceAllowance(timeoutMs: number): number {
     return timeoutMs + 21 * this.roundTripMs;
   }
 
@@ -175,7 +175,7 @@ export class World {
   }
 
   /** Blocks the links `out` of a host to `others`, `into` it, or both. Returns a function that unblocks them. */
-  cut(host: string, others: readonly string[], { out, into }: Directions = BOTH): () => void {
+  cut(host: string, others: readonly string[], { out, into }: CutDirections = BOTH): () => void {
     const set = (isBlocked: boolean): void => {
       for (const other of others.filter((each) => each !== host)) {
         if (out) this.network.setBlocked(host, other, isBlocked);
@@ -281,7 +281,7 @@ export class World {
   /** Adds a line to the run's transcript, and to the hash that checks whether the run is deterministic. */
   note(kind: string, target: string, text: string): void {
     this.trace.note(this.scheduler.nowUs, kind, target, text);
-    observer()?.note(this.nowMs, kind, target, text);
+    currentObserver()?.note(this.nowMs, kind, target, text);
   }
 
   #makeProcess(name: string): SimulatedProcess {

@@ -1,5 +1,5 @@
 /** Restore points. The swarm's profile `archive` makes and restores them under faults. */
-import { serialOf } from '@relevo/controller/cluster/producer-id-commands';
+import { producerIdCounterOf } from '@relevo/controller/cluster/producer-id-commands';
 import { expect, test } from 'vitest';
 import { TIERED, numbers, staged } from '../stages/archive-stage.ts';
 import type { Stage } from '../stages/archive-stage.ts';
@@ -68,7 +68,7 @@ test('a restore raises the next producer id (redpanda#15054), and takes settings
 
     const fresh = await old.another('second', 1);
     const nextSerial = async ({ cluster }: Stage) =>
-      serialOf((await cluster.parts(0)?.producerIds.take())?.id ?? 0);
+      producerIdCounterOf((await cluster.parts(0)?.producerIds.take())?.id ?? 0);
     await nextSerial(fresh);
     await fresh.backups.restoreCluster('latest');
     expect(await nextSerial(fresh)).toBeGreaterThan(await nextSerial(old));

@@ -49,7 +49,7 @@ test('only what no root reaches is garbage', () =>
   staged(async ({ store, checker, old, point }) => {
     const key = `${point.generation}/tails/x`;
     await store.port('old-0').put(key, []);
-    expect(checker.garbage(old.cluster)).toEqual([key]);
+    expect(checker.uncollectedObjects(old.cluster)).toEqual([key]);
   }));
 
 test('the pin of a failed restore is found, and the cluster removes it', () =>
@@ -61,7 +61,7 @@ test('the pin of a failed restore is found, and the cluster removes it', () =>
     await expect(backups.restoreCluster(point.id)).rejects.toThrow('put failed');
     end();
     await backups.restoreCluster((await old.client.admin.backups.create()).id, { wait: false });
-    expect(checker.strayPins(fresh.cluster)).toHaveLength(2);
-    await world.until('it is gone', () => checker.strayPins(fresh.cluster).length === 0, 5_000);
+    expect(checker.leakedPins(fresh.cluster)).toHaveLength(2);
+    await world.until('it is gone', () => checker.leakedPins(fresh.cluster).length === 0, 5_000);
     expect(store.keys('pins/')).toHaveLength(2);
   }));

@@ -1,14 +1,14 @@
 /** States of disks, metadata and leaders that the checkers must reject. Each differs in one point from one that passes. */
 import { describe, expect, test } from 'vitest';
 import { concatBytes, utf8Encode } from '@relevo/base/bytes';
-import { Damage } from '#compiled/checkers/damage';
+import { DamageTracker } from '#compiled/checkers/damage';
 import { ImageChecker } from '#compiled/checkers/image-checker';
 import { LogLineChecker } from '#compiled/checkers/log-lines';
-import { checkMoves, movedLogs } from '#compiled/checkers/move-checker';
+import { checkMoves, leftoverReplicaLogs } from '#compiled/checkers/move-checker';
 import { PartitionChecker } from '#compiled/checkers/partition-checker';
 import { QuorumChecker } from '#compiled/checkers/quorum-checker';
-import { Revocations } from '#compiled/checkers/revocations';
-import { Sequences } from '#compiled/checkers/sequences';
+import { RevocationChecker } from '#compiled/checkers/revocations';
+import { SequenceChecker } from '#compiled/checkers/sequences';
 import { wrongDirectories } from '#compiled/scenarios/names';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
@@ -81,15 +81,17 @@ describe('the quorum checker', () => {
     [/K5/, { voters: [{ id: 0 }] }, {}],
   ])('finds %s', (found, change, files) => {
     const disks = IDS.map((id) => replicaWith(id < 2 ? { ...vote(2, 0), ...log(entry) } : {}, id));
-    const checker = new QuorumChecker(disks, new Damage());
-    expect(text(checker.viewed(0, view), checker.checkDisks())).toBe('');
+    const checker = new QuorumChecker(disks, new DamageTracker());
+    expect(text(checker.checkView(0, view), checker.checkDisks())).toBe('');
     store(disks[1], files);
-    expect(text(checker.viewed(0, { ...view, ...change }), checker.checkDisks())).toMatch(found);
+    expect(text(checker.checkView(0, { ...view, ...change }), checker.checkDisks())).toMatch(found);
   });
 
   test('does not count torn entries, even if they are equal', () => {
     const disks = IDS.map((id) => replicaWith({ ...vote(2, 0), ...log(torn(entry)) }, id));
-    expect(text(new QuorumChecker(disks, new Damage()).viewed(0, view))).toMatch(/^K2: entry 1/);
+    expect(text(new QuorumChecker(disks, new DamageTracker()).checkView(0, view))).toMatch(
+      /^K2: entry 1/,
+    );
   });
 });
 
@@ -108,7 +110,7 @@ describe('the partition checker', () => {
       nowMs: () => 0,
       replicas,
       report,
-      damage: new Damage(),
+      damage: new DamageTracker(),
       image: imageWith,
       count() {},
     });
@@ -165,7 +167,7 @@ test.each([
   [/^I2/, 1, 0],
   [/^I3/, 0, 1],
 ])('the check of sequences finds %s', (found, producerEpoch, sequence) => {
-  const sequences = new Sequences();
+  const sequences = new SequenceChecker();
   const first = { offset: 0, nextOffset: 1, producerId: 7, producerEpoch: 1, sequence: 0 };
   const next = { ...first, producerEpoch, sequence };
   expect(text(sequences.next('a', first), sequences.next('b', next))).toMatch(found);
@@ -198,8 +200,8 @@ test.each([
 
 test('a log must not stay after its replica has moved, or its topic is gone', () => {
   const replica = replicaWith({ ...METADATA, [segment(1, 'quorum')]: batch() });
-  expect(movedLogs(imageWith(), replica)).toEqual([]);
-  expect(text(movedLogs(imageWith({ replicas: [1, 2, 3] }), replica))).toMatch(/^M3/);
+  expect(leftoverReplicaLogs(imageWith(), replica)).toEqual([]);
+  expect(text(leftoverReplicaLogs(imageWith({ replicas: [1, 2, 3] }), replica))).toMatch(/^M3/);
   const topic = (partitions) => [{ name: 'orders', partitions, end: () => 1 }];
   expect(wrongDirectories(replica, topic([0]))).toEqual([]);
   expect(text(wrongDirectories(replica, topic([1])))).toMatch(
@@ -216,7 +218,7 @@ test('only a damaged broker may report damage, and only once', () => {
 });
 
 test('a revocation must reach all brokers, end the right, and be applied once', () => {
-  const checker = new Revocations(1_000);
+  const checker = new RevocationChecker(1_000);
   const after = (...appliedChanges) => ({ ...image, appliedChanges });
   const mayProduce = (nowMs) =>
     checker.allows(

@@ -7,7 +7,7 @@ import { LogError } from '@relevo/log/files/log-error';
 import { EntryWriter, RELEASE, encodeKey } from '@relevo/log/journal/entries';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
 import { crc32c } from '@relevo/record/crc32c';
-import { holdsBatch } from '#compiled/checkers/durable';
+import { isBatchDurable } from '#compiled/checkers/durable';
 import {
   LOG,
   METADATA,
@@ -36,7 +36,8 @@ const journaled = (...entries) => ({ ...log(A), 'journal.1': journal(...entries)
 const startsAt = (offset) => ({
   'log-start-offset-checkpoint': encodeCheckpoint([`orders 0 ${offset}`]),
 });
-const holds = (replica, bytes = B) => holdsBatch(replica, LOG, bytes.subarray(0, BATCH_OVERHEAD));
+const holds = (replica, bytes = B) =>
+  isBatchDurable(replica, LOG, bytes.subarray(0, BATCH_OVERHEAD));
 
 async function recoversB({ disk }) {
   disk.crashKeeping(() => false, 'loseAll');
@@ -122,6 +123,6 @@ test('a log that a rewind is emptying may lack only what had been deleted', () =
     ...log(),
     'orders-0/rewind-checkpoint': encodeCheckpoint(['obeyed -1', 'emptying']),
   });
-  const isExcused = (bytes) => holdsBatch(replica, { ...LOG, deletedEnd: 1 }, bytes);
+  const isExcused = (bytes) => isBatchDurable(replica, { ...LOG, deletedEnd: 1 }, bytes);
   expect([A, B].map(isExcused)).toEqual([true, false]);
 });

@@ -1,10 +1,10 @@
 import { describe, expect, test } from 'vitest';
-import { History } from '@relevo/simulation/history';
+import { ClientHistory } from '@relevo/simulation/history';
 import type { AnomalyKind, SendOutcome } from '@relevo/simulation/history';
 
 /** Two producers, three records each on partition 0, all acknowledged and read by `all`. */
-function soundHistory(): History {
-  const history = new History();
+function soundHistory(): ClientHistory {
+  const history = new ClientHistory();
   for (let i = 0; i < 6; i++) {
     const sent = history.send(i % 2 === 0 ? 'even' : 'odd', 0, `v${i}`);
     sent.outcome = 'acknowledged';
@@ -15,7 +15,7 @@ function soundHistory(): History {
   return history;
 }
 
-const kinds = (history: History): AnomalyKind[] => [
+const kinds = (history: ClientHistory): AnomalyKind[] => [
   ...new Set(history.check(['all']).map((anomaly) => anomaly.kind)),
 ];
 
@@ -31,7 +31,12 @@ describe('the history checker', () => {
     expect(history.check(['all'])).toEqual([]);
   });
 
-  const settle = (history: History, value: string, outcome: SendOutcome, offset = -1): void => {
+  const settle = (
+    history: ClientHistory,
+    value: string,
+    outcome: SendOutcome,
+    offset = -1,
+  ): void => {
     const sent = history.send('even', 0, value);
     sent.outcome = outcome;
     sent.offset = offset;
@@ -44,7 +49,7 @@ describe('the history checker', () => {
     expect(history.check(['all'], ['slow']).map(({ kind }) => kind)).toContain('unseen');
   });
 
-  const cases: [AnomalyKind, (history: History) => void][] = [
+  const cases: [AnomalyKind, (history: ClientHistory) => void][] = [
     ['lost-write', (history) => settle(history, 'new', 'acknowledged', 6)],
     ['unsettled', (history) => settle(history, 'new', 'pending')],
     ['phantom', (history) => history.read('all', { partition: 0, offset: 6, value: 'ghost' })],

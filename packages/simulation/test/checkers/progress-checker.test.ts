@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { KeyHolders } from '#compiled/checkers/key-holders';
+import { KeyExclusionChecker } from '#compiled/checkers/key-holders';
 import { ProgressChecker } from '#compiled/checkers/progress-checker';
 
 const kindsOf = (anomalies: Iterable<string>) => [...anomalies].map((text) => text.split(':')[0]);
@@ -48,7 +48,12 @@ test.each([
     () => nowMs,
     () => undefined,
   );
-  const lane = checker.addLane({ application: 'app', hosts: ['a'], topic: 'events', partition: 0 });
+  const lane = checker.addPartitionProgress({
+    application: 'app',
+    hosts: ['a'],
+    topic: 'events',
+    partition: 0,
+  });
   if (!isIdle) lane.due(7);
   const end = trouble && checker.begin(trouble);
   if (isOver) end();
@@ -57,7 +62,7 @@ test.each([
   lane.due(8);
   lane.finished(8);
   const readers = [{ problems: problem ? [problem] : [], oldestUnfinishedMs: state.ageMs }];
-  checker.heard('a', { isLive, isReady, reasons: [], readers, writers: [] });
+  checker.noteProbeAnswer('a', { isLive, isReady, reasons: [], readers, writers: [] });
   expect(kindsOf(checker.check())).toEqual(expected);
 });
 
@@ -71,7 +76,7 @@ test.each([
   ['two blocks late after a cut', { signalMs: 4_000, blockMs: 800 }, ['S8 late-signal']],
 ])('a signal that fires %s', (_, { signalMs, rivalMs, blockMs = 0 }, expected) => {
   let nowMs = 0;
-  const keys = new KeyHolders(() => nowMs);
+  const keys = new KeyExclusionChecker(() => nowMs);
   const first = new AbortController();
   keys.blockMs.set('a', blockMs);
   keys.started({ host: 'a', key: 'anna', offset: 1, signal: first.signal });

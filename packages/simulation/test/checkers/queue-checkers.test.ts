@@ -1,17 +1,17 @@
 /** Each checker of the scenario `queues` finds its anomalies, and passes what is allowed. */
 import { checkDeliveries } from '#compiled/workloads/queues/check-deliveries';
 import { checkLocks } from '#compiled/workloads/queues/check-locks';
-import { checkAnswers, checkEndings } from '#compiled/workloads/queues/check-outcomes';
-import { checkStates, unfinishedJobs } from '#compiled/workloads/queues/check-states';
-import { checkTurns } from '#compiled/workloads/queues/check-turns';
+import { checkLeaderResponses, checkJobsFinished } from '#compiled/workloads/queues/check-outcomes';
+import { checkShareStates, unfinishedJobs } from '#compiled/workloads/queues/check-states';
+import { checkDeliveryFairness } from '#compiled/workloads/queues/check-turns';
 import type {
   Acknowledgement,
-  Action,
+  AcknowledgementAction,
   Delivery,
-  Evidence,
+  QueueEvidence,
   LeaderEvent,
   LoggedJob,
-  StoredState,
+  StoredShareState,
 } from '#compiled/workloads/queues/queue-history';
 import { expect, test } from 'vitest';
 
@@ -40,7 +40,7 @@ const deliver = (atMs: number, attempt = 1, more: Partial<Delivery> = {}): Deliv
   attempt,
   ...more,
 });
-const say = (action: Action, atMs: number, more: Partial<Acknowledgement> = {}) => ({
+const say = (action: AcknowledgementAction, atMs: number, more: Partial<Acknowledgement> = {}) => ({
   ...FACTS,
   action,
   atMs,
@@ -57,7 +57,7 @@ const STATE = {
   writtenMs: 11,
   replicatedMs: 12,
 };
-const stored = (...states: Partial<StoredState>[]) => ({
+const stored = (...states: Partial<StoredShareState>[]) => ({
   states: states.map((each) => ({ ...STATE, ...each })),
 });
 const letters = (...reasons: string[]) => ({
@@ -65,7 +65,10 @@ const letters = (...reasons: string[]) => ({
 });
 
 /** The first delivery of A, then `events`. By default the workers were told what the leaders said. */
-function evidence(events: readonly LeaderEvent[], more: Partial<Evidence> = {}): Evidence {
+function evidence(
+  events: readonly LeaderEvent[],
+  more: Partial<QueueEvidence> = {},
+): QueueEvidence {
   const acknowledgements = events.filter((event) => 'outcome' in event);
   const history = {
     atLeaders: [deliver(0), ...events],
@@ -79,7 +82,7 @@ function evidence(events: readonly LeaderEvent[], more: Partial<Evidence> = {}):
 }
 
 const finder =
-  (check: (evidence: Evidence) => Iterable<string>) =>
+  (check: (evidence: QueueEvidence) => Iterable<string>) =>
   (...given: Parameters<typeof evidence>): string =>
     Array.from(check(evidence(...given)), (line) => line.split(':')[0]).join();
 
@@ -127,7 +130,7 @@ test('a replaced leader must not deliver what its successor has finished', () =>
 });
 
 test('stored states', () => {
-  const found = finder(checkStates);
+  const found = finder(checkShareStates);
   expect(found([say('accept', 10)], stored({}))).toBe('');
   expect(found([say('accept', 10)], stored({ replicatedMs: 16 }))).toBe('S4 not-stored');
   expect(found([say('accept', 10)], stored({ leaderEpoch: 1 }))).toBe('S4 not-stored');
@@ -145,7 +148,7 @@ test('jobs that never finish', () => {
 });
 
 test('what workers were told', () => {
-  const found = finder(checkAnswers);
+  const found = finder(checkLeaderResponses);
   const got = { job: A, value: 'v', attempt: 1 };
   expect(found([say('accept', 10)], { received: [got] })).toBe('');
   expect(found([], { received: [got, got] })).toBe('invented-delivery');
@@ -156,7 +159,7 @@ test('what workers were told', () => {
 });
 
 test('accepted jobs', () => {
-  const found = finder(checkEndings);
+  const found = finder(checkJobsFinished);
   const accept = say('accept', 10, { result: 'r' });
   expect(found([accept], { results: new Map([[A, 'r']]) })).toBe('');
   expect(found([say('accept', 10, UNKNOWN)])).toBe('');
@@ -170,7 +173,7 @@ test('accepted jobs', () => {
 });
 
 test('dead letters', () => {
-  const found = finder(checkEndings);
+  const found = finder(checkJobsFinished);
   expect(found([say('reject', 10)], letters('rejected'))).toBe('');
   expect(found([deliver(10, 3)], letters('out-of-attempts'))).toBe('');
   expect(found([say('reject', 10)])).toBe('lost-job');
@@ -193,6 +196,6 @@ test.each([
       say('postpone', 1_000 * (at + 1) + 1, { delayMs: 0 }),
     ]);
     const events = [say('postpone', 500), ...loop.flat(), deliver(20_000, 1, { job: B })];
-    expect([...checkTurns(evidence(events))]).toHaveLength(found);
+    expect([...checkDeliveryFairness(evidence(events))]).toHaveLength(found);
   },
 );

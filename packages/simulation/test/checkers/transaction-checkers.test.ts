@@ -1,8 +1,11 @@
 /** Each checker of the scenario `transactions` accepts a correct run, and names what is wrong with a broken one. */
 import { checkExactlyOnce, checkHistory } from '#compiled/workloads/transactions/check-history';
 import { checkLeader, checkLogs, checkReplica } from '#compiled/workloads/transactions/check-logs';
-import type { LoggedBatch, LoggedRecord, Logs } from '#compiled/checkers/logged';
-import type { Attempt, Read } from '#compiled/workloads/transactions/transaction-history';
+import type { LoggedBatch, LoggedRecord, PartitionLogs } from '#compiled/checkers/logged';
+import type {
+  TransactionAttempt,
+  CommittedRead,
+} from '#compiled/workloads/transactions/transaction-history';
 import { describe, expect, test } from 'vitest';
 
 /**
@@ -10,7 +13,7 @@ import { describe, expect, test } from 'vitest';
  * Instead of a record there can be a marker, or a state if the partition is `tx`. Step n is written at n ms, and
  * replicated half a millisecond later.
  */
-function logsOf(steps: string): Logs {
+function logsOf(steps: string): PartitionLogs {
   const logs = new Map<string, LoggedBatch[]>();
   for (const [writtenMs, step] of steps.split(', ').entries()) {
     const [partition = '', id, epoch, what = '', sequence = 0] = step.split(/[ /]/);
@@ -113,7 +116,7 @@ describe('replicas and leaders', () => {
 
 describe('histories', () => {
   /** Writes its name to p, and in upper case to q. */
-  const attempt = (name: string, change: Partial<Attempt> = {}): Attempt => ({
+  const attempt = (name: string, change: Partial<TransactionAttempt> = {}): TransactionAttempt => ({
     name,
     producer: {},
     reads: [],
@@ -125,7 +128,11 @@ describe('histories', () => {
     ],
     ...change,
   });
-  const check = (steps: string, attempts: Attempt[], reads?: Read[]): string => {
+  const check = (
+    steps: string,
+    attempts: TransactionAttempt[],
+    reads?: CommittedRead[],
+  ): string => {
     const readers = new Map(reads === undefined ? [] : [['reader', reads]]);
     return kindsOf(checkHistory({ attempts, readers, inputs: [] }, logsOf(steps), () => false));
   };
@@ -134,7 +141,7 @@ describe('histories', () => {
   const ABORTED = `${WRITTEN}, p 1/1 abort, q 1/1 abort`;
   const SECOND = 'p 2/0 b, q 2/0 B, p 2/1 commit, q 2/1 commit';
 
-  test.each<[string, string, Partial<Attempt>]>([
+  test.each<[string, string, Partial<TransactionAttempt>]>([
     ['', COMMITTED, { outcome: 'unknown' }],
     ['', ABORTED, { outcome: 'unknown' }],
     ['lost-write', ABORTED, {}],
@@ -152,7 +159,7 @@ describe('histories', () => {
   test('readers get all committed records once, and only after their markers', () => {
     const first = { partition: 'p', offset: 0, value: 'a', atMs: 9 };
     const second = { ...first, partition: 'q', value: 'A' };
-    const after = (...reads: Read[]): string =>
+    const after = (...reads: CommittedRead[]): string =>
       check(COMMITTED, [attempt('a')], [...reads, second]);
     expect(after(first)).toBe('');
     expect(after()).toBe('unseen');

@@ -1,43 +1,43 @@
 /** What clients must never see. The checkers of histories, losses, transactions, queues and HTTP have files of their own. */
 import { describe, expect, test } from 'vitest';
 import { generate } from 'mqtt-packet';
-import { GroupLedger } from '#compiled/checkers/group-ledger';
-import { Register } from '#compiled/checkers/register';
-import { readOn } from '#compiled/scenarios/slow-groups';
-import { verify } from '#compiled/swarm/receipts';
+import { GroupDeliveryChecker } from '#compiled/checkers/group-ledger';
+import { RegisterModel } from '#compiled/checkers/register';
+import { readOffsetRange } from '#compiled/scenarios/slow-groups';
+import { verifyReceipts } from '#compiled/swarm/receipts';
 import { checkRecording } from '#compiled/swarm/recording';
-import { checkTidy } from '#compiled/workloads/check-tidy';
-import { CompactedKeys } from '#compiled/workloads/compacted-keys';
-import { anomalies, outstanding } from '#compiled/workloads/mqtt/check-mqtt';
+import { checkTopicCleanup } from '#compiled/workloads/check-tidy';
+import { CompactionWorkload } from '#compiled/workloads/compacted-keys';
+import { mqttAnomalies, outstandingDeliveries } from '#compiled/workloads/mqtt/check-mqtt';
 import { MqttDevice } from '#compiled/workloads/mqtt/mqtt-device';
-import { startOutsider } from '#compiled/workloads/outsider';
-import { scripted } from '#compiled/workloads/rig';
-import { stageOf } from '#compiled/workloads/stage';
+import { startIntruder } from '#compiled/workloads/outsider';
+import { scriptedScenario } from '#compiled/workloads/rig';
+import { createWorkloadContext } from '#compiled/workloads/stage';
 import { World } from '@relevo/simulation/world';
-import { formatToken, parseToken } from '@relevo/record/receipt-token';
+import { formatReceiptToken, parseReceiptToken } from '@relevo/record/receipt-token';
 
 const NOTHING = /^$/;
 const record = (offset) => ({ partition: 0, offset, key: 'k', number: offset + 1 });
 
 test.each([
-  [NOTHING, (ledger) => ledger.got({ member: 'b', epoch: 2 }, record(1))],
-  [/G1: two owners/, (ledger) => ledger.got({ member: 'b', epoch: 1 }, record(1))],
-  [/k 2 is not processed/, (ledger) => ledger.got({ member: 'a', epoch: 1 }, record(2))],
+  [NOTHING, (ledger) => ledger.noteDelivery({ member: 'b', epoch: 2 }, record(1))],
+  [/G1: two owners/, (ledger) => ledger.noteDelivery({ member: 'b', epoch: 1 }, record(1))],
+  [/k 2 is not processed/, (ledger) => ledger.noteDelivery({ member: 'a', epoch: 1 }, record(2))],
   [/committed, but 1 is not processed/, (ledger) => ledger.committed(0, 2)],
   [/committed, but it was 1 before/, (ledger) => ledger.committed(0, 0, 1)],
 ])('the ledger of a group finds %s', (found, step) => {
   const errors = [];
-  const ledger = new GroupLedger((error) => errors.push(error));
-  ledger.got({ member: 'a', epoch: 1 }, record(0));
+  const ledger = new GroupDeliveryChecker((error) => errors.push(error));
+  ledger.noteDelivery({ member: 'a', epoch: 1 }, record(0));
   ledger.processed(record(0));
   step(ledger);
   expect(errors.join()).toMatch(found);
 });
 
 test('a register allows neither a stale answer nor an early one', () => {
-  const register = new Register('old');
+  const register = new RegisterModel('old');
   register.write('new', 10)(20);
-  const answers = [0, 15, 30].map((askedMs) => register.possible(askedMs, askedMs + 1));
+  const answers = [0, 15, 30].map((askedMs) => register.possibleValues(askedMs, askedMs + 1));
   expect(answers).toEqual([['old'], ['old', 'new'], ['new']]);
 });
 
@@ -67,7 +67,9 @@ describe('the checks of MQTT', () => {
       wills: [{ payload: 'w', outcome: 'due' }],
       log: new Map().set(name, log.split('')).set('wills', wills.split('')),
     };
-    expect([...anomalies(history), ...outstanding(history)].join('\n')).toMatch(found);
+    expect([...mqttAnomalies(history), ...outstandingDeliveries(history)].join('\n')).toMatch(
+      found,
+    );
   });
 
   const publish = (messageId) => ({ cmd: 'publish', topic: 'x', payload: 'a', qos: 1, messageId });
@@ -85,7 +87,10 @@ describe('the checks of MQTT', () => {
         onBytes: () => socket.send([bytes]),
         onEnd() {},
       }));
-      const stage = { ...stageOf(world, ['server:1883']), history: { sessions: [], wills: [] } };
+      const stage = {
+        ...createWorkloadContext(world, ['server:1883']),
+        history: { sessions: [], wills: [] },
+      };
       // The last choice is MQTT 5.
       const prng = Object.assign(world.prng.split('d'), { pick: (all) => all.at(-1) });
       void new MqttDevice({ stage, prng, name: 'd', ports: await world.boot('d') }, false).connect(
@@ -100,7 +105,7 @@ describe('the checks of MQTT', () => {
 describe('on a running cluster', () => {
   /** Runs `spoil` when orders-0 has one record. */
   const spoiled = (spoil) =>
-    scripted('test', async ({ start }) => {
+    scriptedScenario('test', async ({ start }) => {
       const rig = await start({ brokers: 1 });
       await rig.client.admin.createTopic({ topic: 'orders', partitions: 1, replicationFactor: 1 });
       const producer = rig.client.producer({ receiptTokens: true });
@@ -110,7 +115,7 @@ describe('on a running cluster', () => {
     })(1);
   const recorded = (value) => ({ records: [{ topic: 'orders', partition: 0, offset: 0, value }] });
   const tidy = ({ world, client, cluster }, live = []) =>
-    checkTidy(world, {
+    checkTopicCleanup(world, {
       client,
       replicas: cluster.replicas(),
       topics: { live, deletedIds: new Set() },
@@ -119,11 +124,11 @@ describe('on a running cluster', () => {
 
   test('nothing is found while all is well', async () => {
     const run = spoiled(async (rig) => {
-      await verify(rig, { kept: [rig.token] });
+      await verifyReceipts(rig, { kept: [rig.token] });
       await checkRecording(rig, recorded('a'));
-      await readOn(rig, 'g', { topic: 'orders', partition: 0, from: 0, end: 1 });
+      await readOffsetRange(rig, 'g', { topic: 'orders', partition: 0, from: 0, end: 1 });
       await tidy(rig);
-      await rig.cluster.untilWhole();
+      await rig.cluster.untilFullyHealthy();
     });
     await expect(run).resolves.toBeDefined();
   });
@@ -132,12 +137,15 @@ describe('on a running cluster', () => {
     [/upgrade: .* not the recorded record/, (rig) => checkRecording(rig, recorded('b'))],
     [
       /a true receipt is lost/,
-      (rig) => verify(rig, { kept: [formatToken({ ...parseToken(rig.token), recordCrc: 1 })] }),
+      (rig) =>
+        verifyReceipts(rig, {
+          kept: [formatReceiptToken({ ...parseReceiptToken(rig.token), recordCrc: 1 })],
+        }),
     ],
     [/gone was created, but does not exist/, (rig) => tidy(rig, [{ name: 'gone', topicId: 'x' }])],
     [/L6/, ({ cluster }) => cluster.damage.olderCopies.add(0)],
     // This cluster has no secret.
-    [/an outsider's call was not rejected/, (rig) => startOutsider(rig, { isOpen: false })],
+    [/an outsider's call was not rejected/, (rig) => startIntruder(rig, { isOpen: false })],
     [
       /L3/,
       ({ cluster }) => {
@@ -159,13 +167,13 @@ describe('on a running cluster', () => {
     ],
     [
       /liveness: .* node 0: it is not running/,
-      ({ cluster }) => cluster.stop(0).then(() => cluster.untilWhole(100)),
+      ({ cluster }) => cluster.stop(0).then(() => cluster.untilFullyHealthy(100)),
     ],
     [
       /missed records \(G3\)/,
       async (rig) => {
         await rig.client.admin.deleteRecords({ topic: 'orders', before: 1 });
-        await readOn(rig, 'g', { topic: 'orders', partition: 0, from: 0, end: 1 });
+        await readOffsetRange(rig, 'g', { topic: 'orders', partition: 0, from: 0, end: 1 });
       },
     ],
   ])('the checkers find %s', (found, spoil) => expect(spoiled(spoil)).rejects.toThrow(found));
@@ -173,7 +181,7 @@ describe('on a running cluster', () => {
   test('a decommission that does not end is found', async () => {
     const run = spoiled(({ cluster }) => {
       cluster.monitor.images.newest = { ...cluster.image, decommissioning: [0] };
-      return cluster.untilWhole(0);
+      return cluster.untilFullyHealthy(0);
     });
     await expect(run).rejects.toThrow('M4');
   });
@@ -183,7 +191,7 @@ describe('on a running cluster', () => {
     ['broker-0', (keys, { cluster }) => keys.checkReplica(cluster.replica(0), 1)],
   ])('a wrong value of a compacted key is found at %s', async (reader, check) => {
     const run = spoiled(async (rig) => {
-      const keys = new CompactedKeys(rig.world, rig.world.prng);
+      const keys = new CompactionWorkload(rig.world, rig.world.prng);
       await rig.client.admin.createTopic({ topic: 'prices', partitions: 1, replicationFactor: 1 });
       await keys.write(
         { send: ({ topic, key }) => rig.producer.send({ topic, key, value: 'wrong' }) },

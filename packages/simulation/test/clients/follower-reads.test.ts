@@ -88,7 +88,7 @@ test('a follower gives the same records as its leader, promptly, and leaves all 
     }
 
     const waiting = fetch(1, { fetchOffset: 15 });
-    const repair = stage.cluster.cut(1, { out: true, into: true }, []);
+    const repair = stage.cluster.isolate(1, { out: true, into: true }, []);
     expect(await waiting).toMatchObject(KEPT);
     await world.sleep(2000);
     expect(await fetch(0, { fetchOffset: 7 })).toMatchObject(SERVED);
@@ -120,7 +120,7 @@ test.each([
       const topicId = stage.cluster.parts(0)?.image().topicsByName.get('u')?.id;
       const topics = [fetchTopic({ topicId, partitions: [at] })];
       const followers = stage.cluster.ids.filter((id) => id !== controllerId);
-      stage.cluster.cut(controllerId, { out: true, into: true }, []);
+      stage.cluster.isolate(controllerId, { out: true, into: true }, []);
       // The election is delayed, so that the followers' leases do not survive it by luck.
       void world.sleep(4000).then(world.cut(`broker-${followers[0]}`, [`broker-${followers[1]}`]));
       const leaderNamedBy = async (id: number) => {
@@ -158,7 +158,7 @@ test.each([
           }
         };
         await run(12);
-        stage.cluster.cut(1, { out: true, into: true }, []);
+        stage.cluster.isolate(1, { out: true, into: true }, []);
         await run(6);
         expect(await fetch(1)).toMatchObject(KEPT);
         await run(10);
@@ -181,7 +181,7 @@ const distant = (id: number) => ({
 test('a distant follower keeps its clients until a silent leader is replaced', () =>
   inZones(
     async ({ stage, fetch }) => {
-      stage.cluster.cut(0, { out: true, into: true }, []);
+      stage.cluster.isolate(0, { out: true, into: true }, []);
       const at = { fetchOffset: 10, currentLeaderEpoch: 0 };
       while ((await fetch(1, at, { maxWaitMs: 500 })).errorCode === SERVED.errorCode);
       expect(stage.cluster.parts(1)?.image().topicsByName.get('t')?.partitions[0]?.leader).toBe(1);

@@ -3,7 +3,7 @@ import { SimulatedCluster } from '#compiled/cluster/simulated-cluster';
 import { plannedRestartsRun } from '#compiled/scenarios/planned-restarts';
 import { connectClient } from '#compiled/workloads/workload';
 import { RpcError, route } from '@relevo/base/ports';
-import { expectingNodes } from '@relevo/node/peers/own-cluster';
+import { withExpectedNodeId } from '@relevo/node/peers/own-cluster';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
@@ -19,7 +19,7 @@ function withCluster(options, script): Promise<void> {
   const start = async (...ids: number[]): Promise<number> => {
     const sinceMs = world.nowMs;
     for (const id of ids) cluster.boot(id);
-    await cluster.until(() => cluster.unready(ids), 70_000);
+    await cluster.until(() => cluster.notReadyReasons(ids), 70_000);
     return world.nowMs - sinceMs;
   };
   return world.run(async () => {
@@ -81,7 +81,7 @@ test('a broker that a partition needs serves it at once, but gets nothing back, 
       'broker 2 has a new IP address, and not all can reach it yet',
     ]);
     expect(await started).toBeGreaterThanOrEqual(DNS_CACHE_MS);
-    await cluster.untilWhole();
+    await cluster.untilFullyHealthy();
     expect((await client.admin.brokers.canStop(0)).canStop).toBe(true);
   }));
 
@@ -137,7 +137,7 @@ test.each([
       });
       await (await world.boot(name)).transport.listen(`${name}:1`, [refusing]);
     }
-    const channel = expectingNodes((await world.boot('node')).transport, 'test', () => 2).dial(
+    const channel = withExpectedNodeId((await world.boot('node')).transport, 'test', () => 2).dial(
       'broker-2:1',
     );
     const ask = () =>

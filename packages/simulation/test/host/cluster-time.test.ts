@@ -202,7 +202,11 @@ test('a node whose event loop keeps stalling gets ready all the same', () =>
           await world.sleep(0.01);
         }
       })();
-      await world.until('it is ready', () => cluster.unready([2]).length === 0, 90 * STALL_MS);
+      await world.until(
+        'it is ready',
+        () => cluster.notReadyReasons([2]).length === 0,
+        90 * STALL_MS,
+      );
       expect(await daysAhead([0])).toEqual([0]);
     },
   ));

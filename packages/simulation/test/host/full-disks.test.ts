@@ -4,7 +4,7 @@ import { Prng } from '@relevo/simulation/prng';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { MqttDevice } from '#compiled/workloads/mqtt/mqtt-device';
-import { MQTT_SETTINGS, mqttStage } from '#compiled/workloads/mqtt/mqtt-workload';
+import { MQTT_SETTINGS, mqttContext } from '#compiled/workloads/mqtt/mqtt-workload';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
@@ -79,7 +79,7 @@ test('the first group, queue and MQTT session of a cluster work below the reserv
     await leaveFree(RESERVE - MIB);
     await drainGroup(relevo, 'billing');
     await drainQueue(relevo, 'mailer');
-    const actor = { stage: mqttStage(world, [0]), name: 'lamp', prng: new Prng(1) };
+    const actor = { stage: mqttContext(world, [0]), name: 'lamp', prng: new Prng(1) };
     const device = new MqttDevice({ ...actor, ports: await world.boot('lamp') }, true);
     await device.connect({ hasWill: true });
     await expect(send(relevo)).rejects.toThrow(ADVICE);
@@ -149,9 +149,13 @@ test.each<[string, (admin: Relevo['admin']) => Promise<unknown>]>([
 ])('%s frees an active segment within seconds', (_, follow) =>
   staged(async ({ world, relevo, cluster, leaveFree }) => {
     await leaveFree(RESERVE - MIB / 2);
-    expect(cluster.unready(cluster.ids)).toHaveLength(3);
+    expect(cluster.notReadyReasons(cluster.ids)).toHaveLength(3);
     await follow(relevo.admin);
-    await world.until('there is room', () => cluster.unready(cluster.ids).length === 0, 15_000);
+    await world.until(
+      'there is room',
+      () => cluster.notReadyReasons(cluster.ids).length === 0,
+      15_000,
+    );
   }, 100_000),
 );
 

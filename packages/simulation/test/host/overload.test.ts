@@ -1,7 +1,7 @@
 /** Nodes that stall again and again wait longer for each other, but only where that is safe. */
 import { defined } from '@relevo/base/assert';
 import { uuid } from '@relevo/base/ids';
-import { overloadRun, stallRepeatedly, starve } from '#compiled/scenarios/overload';
+import { overloadRun, stallRepeatedly, starveOfCpu } from '#compiled/scenarios/overload';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
@@ -27,7 +27,7 @@ test.each([
     const producer = client.producer();
     await producer.send({ topic: 'orders', value: 'first' });
     const forMs = 60_000;
-    for (const id of cluster.ids) void starve(world, cluster.process(id), { ...row, forMs });
+    for (const id of cluster.ids) void starveOfCpu(world, cluster.process(id), { ...row, forMs });
     for (const endMs = world.nowMs + forMs; world.nowMs < endMs;) {
       const sent = producer.send({ topic: 'orders', value: 'next' });
       await world.within('a write', 20 * row.waitMaxMs, sent);
@@ -43,7 +43,7 @@ test.each([1, 2, 3, 4])('the start of starvation causes no election (seed %i)', 
     await cluster.start();
     const lines = world.recordLines();
     const starvation = { forMs: 10_000, waitMaxMs: 900 };
-    await Promise.all(cluster.ids.map((id) => starve(world, cluster.process(id), starvation)));
+    await Promise.all(cluster.ids.map((id) => starveOfCpu(world, cluster.process(id), starvation)));
     expect(lines.filter(({ event }) => event === 'the quorum has no leader')).toEqual([]);
   });
 });
@@ -62,7 +62,7 @@ test.each([
     for (const id of cluster.ids.slice(0, stopped)) await cluster.stop(id);
     const starvation = { forMs: 300_000, waitMaxMs: 900 };
     for (const id of cluster.ids.slice(stopped))
-      void starve(world, cluster.process(id), starvation);
+      void starveOfCpu(world, cluster.process(id), starvation);
     await world.sleep(10_000);
     const named = [];
     while (named.length < 10) named.push((await admin.describeCluster()).controllerId);
@@ -89,7 +89,7 @@ test('short stalls do not lengthen a long election timeout', async () => {
     const before = leader();
     for (const id of cluster.ids) {
       if (id === before) cluster.process(id).pause();
-      else void starve(world, cluster.process(id), starvation);
+      else void starveOfCpu(world, cluster.process(id), starvation);
     }
     await world.until('another voter leads', () => leader() !== before, 22_000);
   });
@@ -102,14 +102,18 @@ test.each([3, 8])('a starved cluster is soon ready after a restart (seed %i)', a
     await cluster.start();
     await Promise.all(cluster.ids.map((id) => cluster.stop(id)));
     // The voters ask for votes in vain, and then reach each other at once, so the vote may split.
-    for (const id of cluster.ids) cluster.cut(id, { out: true, into: true });
+    for (const id of cluster.ids) cluster.isolate(id, { out: true, into: true });
     cluster.bootAll();
     await world.sleep(200);
     const starvation = { forMs: 60_000, waitMaxMs: 150 };
-    for (const id of cluster.ids) void starve(world, cluster.process(id), starvation);
+    for (const id of cluster.ids) void starveOfCpu(world, cluster.process(id), starvation);
     await world.sleep(2_000);
     world.network.heal();
-    await world.until('brokers are ready', () => cluster.unready(cluster.ids).length === 0, 25_000);
+    await world.until(
+      'brokers are ready',
+      () => cluster.notReadyReasons(cluster.ids).length === 0,
+      25_000,
+    );
   });
 });
 
@@ -124,7 +128,7 @@ test('a broker keeps its stream of heartbeats if only its own stall delays a rep
     const broker = defined(other, 'a broker that is not the controller');
     const before = lines.length;
     // One heartbeat is still on its way when the stall begins, so the timers run before its reply.
-    cluster.cut(broker, { out: true, into: true });
+    cluster.isolate(broker, { out: true, into: true });
     await world.sleep(250);
     cluster.process(broker).pause();
     await world.sleep(600);
@@ -194,7 +198,7 @@ test.each([
     };
     expect(await isRefused(1)).toBe(false);
 
-    cluster.cut(leader, { out: true, into: true });
+    cluster.isolate(leader, { out: true, into: true });
     await world.sleep(1_500);
     expect(io.hasLease()).toBe(false);
     expect(await isRefused(1)).toBe(true);

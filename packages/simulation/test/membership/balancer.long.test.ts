@@ -1,6 +1,6 @@
 /** The balancer in whole clusters: nobody types a command unless the test does. */
 import type { ClusterImage } from '@relevo/controller/image';
-import { targetOf } from '@relevo/controller/moves/moves';
+import { targetReplicasOf } from '@relevo/controller/moves/moves';
 import { AdminService } from '@relevo/rpc/gen/client/admin';
 import { BalancerService, MovesService } from '@relevo/rpc/gen/client/moves';
 import { CheckedCluster } from '#compiled/cluster/checked-cluster';
@@ -300,7 +300,7 @@ test('a cancelled decommission does not cancel a change of the replication facto
     await stage.world.sleep(2000);
     await stage.decommission(0, 4, true);
     await stage.world.sleep(500);
-    const factors = stage.cluster.partitions('orders').map((one) => targetOf(one).length);
+    const factors = stage.cluster.partitions('orders').map((one) => targetReplicasOf(one).length);
     expect(factors).toEqual(Array(12).fill(4));
   });
 });

@@ -72,7 +72,7 @@ test('bytes and the time left are right, also after the controller has changed',
       expect(metric('relevo_controller_under_replicated_partitions')).toBe(0);
       const name = 'relevo_under_replicated_partitions';
       expect(cluster.process(2).metrics.measured(name).get(name)).toBe(0);
-      expect(cluster.unready(cluster.ids)).toEqual([]);
+      expect(cluster.notReadyReasons(cluster.ids)).toEqual([]);
     };
     await world.sleep(10_000);
     await check();

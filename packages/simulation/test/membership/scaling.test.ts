@@ -1,10 +1,10 @@
 /** The whole cluster is replaced under its clients, who know only the first three brokers. */
 import { utf8Decode } from '@relevo/base/bytes';
-import { movedLogs } from '#compiled/checkers/move-checker';
+import { leftoverReplicaLogs } from '#compiled/checkers/move-checker';
 import { CheckedCluster } from '#compiled/cluster/checked-cluster';
 import { addressOf } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
-import { repeat } from '#compiled/workloads/rig';
+import { repeatUntilStopped } from '#compiled/workloads/rig';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 
@@ -47,7 +47,7 @@ test('no call of the SDK fails while all brokers are replaced, and nothing is lo
       queue.run(({ value }) => void worked.add(text(value))),
     ]);
     const producer = client.producer();
-    const stop = repeat(async () => {
+    const stop = repeatUntilStopped(async () => {
       const [plain, atomic] = [`p${sent.length}`, `t${sent.length}`];
       await producer.send({ topic, key: 'k', value: plain });
       await producer.transaction((tx) => tx.send({ topic, key: 'k', value: atomic }));
@@ -71,6 +71,8 @@ test('no call of the SDK fails while all brokers are replaced, and nothing is lo
     expect(read).toEqual(sent);
     expect([...worked].sort()).toEqual(sent.toSorted());
     expect(new Set(cluster.image.brokers.keys())).toEqual(new Set(LATER));
-    expect(cluster.replicas().flatMap((disk) => movedLogs(cluster.image, disk))).toEqual([]);
+    expect(cluster.replicas().flatMap((disk) => leftoverReplicaLogs(cluster.image, disk))).toEqual(
+      [],
+    );
   });
 });

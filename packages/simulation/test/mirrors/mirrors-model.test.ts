@@ -85,7 +85,7 @@ class History {
     const wait = () => world.sleep(random.integer(50, 3000));
     const kind = random.pick(['kill', 'kill', 'stop', 'cut', 'freeze']);
     if (kind === 'cut') {
-      const join = cluster.cut(id, { out: true, into: true }, []);
+      const join = cluster.isolate(id, { out: true, into: true }, []);
       await wait().then(join);
     } else if (kind === 'freeze') {
       cluster.process(id).pause();

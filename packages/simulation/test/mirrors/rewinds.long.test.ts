@@ -38,7 +38,7 @@ test.each(historySeeds(3))('history %i', SLOW, (seed) => {
         await stage.admin.deleteRecords({ topic: 't', before: start });
       }
       await world.sleep(random.pick([0, 1500, 6000]));
-      if (cluster.unready(cluster.ids).length === 0 && random.chance(0.6)) {
+      if (cluster.notReadyReasons(cluster.ids).length === 0 && random.chance(0.6)) {
         await stage.untilInSync();
         await kill(random.pick(cluster.ids));
       }
@@ -245,7 +245,7 @@ test.each([
         await quiet();
         const { disk } = cluster.process(id);
         const path = `${replicas()[id].log.directory}/${'0'.repeat(20)}.log`;
-        if (file !== 'intact') cluster.damage.injure(id);
+        if (file !== 'intact') cluster.damage.markCorrupted(id);
         if (file === 'cut') disk.shorten(path, 100);
         if (file === 'lost') disk.port().remove(path);
         expect(await stage.rewind(end)).toBe(end);

@@ -47,7 +47,7 @@ test.each([
     expect(drill.partition).toMatchObject({ isr: [2], elr: [1] });
     expect(await outcomeWith(drill, one, other)).toBe('at once');
     await drill.boot(absent);
-    await drill.untilWhole();
+    await drill.untilFullyReplicated();
   }),
 );
 
@@ -94,6 +94,6 @@ test('a clean stop does not vouch for a log that was short before', () =>
     await drill.world.sleep(6000);
     await drill.boot(1);
     await drill.untilInSync(3);
-    expect(drill.cluster.ids.filter((id) => drill.hasAll(id))).toEqual([0, 1, 2]);
-    await drill.untilWhole();
+    expect(drill.cluster.ids.filter((id) => drill.hasAllAcknowledged(id))).toEqual([0, 1, 2]);
+    await drill.untilFullyReplicated();
   }));

@@ -98,7 +98,7 @@ test('a cut link', async () => {
   const world = new World({ seed: 1 });
   await world.run(async () => {
     const { cluster, id, writeAll, listsItself } = await start(world, false);
-    const mend = cluster.cut(id, { out: true, into: true }, []);
+    const mend = cluster.isolate(id, { out: true, into: true }, []);
     expect(await writeAll()).toEqual(['written', expect.stringContaining('cut off'), 'closed']);
     expect(await listsItself()).toBe(false);
     mend();

@@ -6,8 +6,8 @@ import { utf8Encode } from '@relevo/base/bytes';
 import { RpcError } from '@relevo/base/ports';
 import type { Channel, Ports, StreamEvents, Transport } from '@relevo/base/ports';
 import type { Relevo } from '@relevo/client';
-import { memberPath, rawMethod } from '@relevo/node/security/member-routes';
-import { Members } from '@relevo/node/security/members';
+import { authenticatedPath, rawMethod } from '@relevo/node/security/member-routes';
+import { PeerAuth } from '@relevo/node/security/members';
 import { ControllerService, registerBrokerRequest } from '@relevo/rpc/gen/cluster/controller';
 import type { RegisterBrokerRequest } from '@relevo/rpc/gen/cluster/controller';
 import { RaftService } from '@relevo/rpc/gen/cluster/raft';
@@ -219,7 +219,7 @@ test('a client listener does not serve internal services', async () => {
 /** The outsider, posing as node `nodeId` with this secret. */
 function pretender({ outsider }: Stage, nodeId: number, secret: string): Transport {
   const options = { nodeId, clusterId: 'simulated', secrets: [utf8Encode(secret)], required: true };
-  return new Members({ ...outsider, others: () => new Map() }, options).transport;
+  return new PeerAuth({ ...outsider, others: () => new Map() }, options).transport;
 }
 
 const registration = (brokerId: number): RegisterBrokerRequest =>
@@ -295,7 +295,7 @@ test('overheard messages cannot be replayed', async () => {
     );
     await expect(register(insider.dial(address), 77)).rejects.toThrow('sent a request as node 77');
     expect(overheard.length).toBe(3);
-    const path = memberPath(ControllerService.registerBroker.path);
+    const path = authenticatedPath(ControllerService.registerBroker.path);
     const ended = new Promise((_, reject) => {
       const stream = stage.outsider.transport
         .dial(address)

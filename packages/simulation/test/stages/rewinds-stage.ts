@@ -1,7 +1,7 @@
 /** A checked cluster whose topic "t" is rewound through the controller, under a paused mirror. */
-import { NO_CUT } from '@relevo/controller/mirrors/mirror-moments';
+import { NO_TRUNCATION } from '@relevo/controller/mirrors/mirror-moments';
 import { pointerOf } from '@relevo/controller/parts/archive';
-import { rewindOffsets } from '@relevo/mirrors/handover/rewind-offsets';
+import { safeTruncationOffsets } from '@relevo/mirrors/handover/rewind-offsets';
 import { SimulatedStore } from '@relevo/simulation/simulated-store';
 import { World } from '@relevo/simulation/world';
 import { ArchiveChecker } from '#compiled/checkers/archive-checker';
@@ -54,7 +54,7 @@ export class RewindStage extends Stage {
   /** Returns the offset that the topic was rewound to. It stays read-only until `reopen`. */
   async rewind(end: number, stable = end) {
     const { cluster, world } = this;
-    await this.transition('rejoin', { cut: { ...NO_CUT, ends: [end], stables: [stable] } });
+    await this.transition('rejoin', { cut: { ...NO_TRUNCATION, ends: [end], stables: [stable] } });
     const call = (broker, method, request, deadlineMs) =>
       new Promise((resolve) =>
         world.process(`caller-${this.#calls++}`).boot(({ transport }) => {
@@ -62,7 +62,7 @@ export class RewindStage extends Stage {
         }),
       );
     const deps = { image: () => cluster.image, brokerCalls: { call } };
-    const ends = await this.insist(() => rewindOffsets(deps, this.topicId, [end]));
+    const ends = await this.insist(() => safeTruncationOffsets(deps, this.topicId, [end]));
     await this.transition('rewound', { ends });
     return ends[0];
   }

@@ -2,10 +2,10 @@
 import { ProduceService, plainRecord, sendRequest } from '@relevo/rpc/gen/client/produce';
 import { SchemasService, getSchemaRequest, newSchema } from '@relevo/rpc/gen/client/schemas';
 import { framed } from '@relevo/schema/framing';
-import { loadFormats } from '@relevo/services/schemas/parsed-schemas';
+import { loadSchemaParsers } from '@relevo/services/schemas/parsed-schemas';
 import type { Stage } from './archive-stage.ts';
 
-await loadFormats();
+await loadSchemaParsers();
 
 export const REFUSE = { 'value.schema.validation': 'refuse' };
 

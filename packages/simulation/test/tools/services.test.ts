@@ -3,7 +3,11 @@ import { ANONYMOUS } from '@relevo/base/ports';
 import { runScenario } from '#compiled/scenarios';
 import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { drawSwarmPlan } from '#compiled/swarm/draw-plan';
-import { checkKeys, checkTakes, unprocessed } from '#compiled/workloads/http/check-http';
+import {
+  checkIdempotencyKeys,
+  checkLeasedReads,
+  uncommittedRecords,
+} from '#compiled/workloads/http/check-http';
 import { World } from '@relevo/simulation/world';
 
 const TOGETHER = ['transactions', 'queues', 'http'];
@@ -55,7 +59,9 @@ test.each([
   [/H1: the receipts/, [[A], [{ ...A, offset: 1 }]], [A]],
   [/H1: .* never sent/, [[A]], [A, B]],
 ])('the check of idempotency keys finds %s', (found, answers, log) => {
-  expect([...checkKeys([{ key: 'k', values: ['a'], answers }], log)].join()).toMatch(found);
+  expect([...checkIdempotencyKeys([{ key: 'k', values: ['a'], answers }], log)].join()).toMatch(
+    found,
+  );
 });
 
 const take = (records, askedMs, commitMs = Infinity, coordinatorEpoch = 0) => ({
@@ -78,9 +84,9 @@ test.each([
   [/H2: .* both committed/, [take([A], 0, 300), take([A], 200, 210)]],
   [/H3/, [take([A], 0), take([A], 50)]],
 ])('the check of takes finds %s', (found, takes) => {
-  expect([...checkTakes(takes, [A, B])].join()).toMatch(found);
+  expect([...checkLeasedReads(takes, [A, B])].join()).toMatch(found);
 });
 
 test('a record whose take was forgotten is not processed', () => {
-  expect(unprocessed([take([A], 0, 10), take([B], 20)], [A, B])).toEqual(['"b" at 0@1']);
+  expect(uncommittedRecords([take([A], 0, 10), take([B], 20)], [A, B])).toEqual(['"b" at 0@1']);
 });

@@ -1,8 +1,8 @@
 import { Coverage, RunCoverage } from '#compiled/tools/coverage';
 import { runJob, runTwice } from '#compiled/tools/job';
-import type { Job } from '#compiled/tools/job';
+import type { SimulationJob } from '#compiled/tools/job';
 import { plannerOf } from '#compiled/tools/planners';
-import { checkerOf, shorter, shrink } from '#compiled/tools/shrink';
+import { failureKindOf, shorterLists, shrinkPlan } from '#compiled/tools/shrink';
 import { Transcript } from '#compiled/tools/transcript';
 import { describe, expect, test } from 'vitest';
 
@@ -12,11 +12,14 @@ describe('shrinking', () => {
     Promise.resolve(plan.includes(7) && plan.includes(31));
 
   test('keeps only the steps that the failure needs', async () => {
-    expect(await shrink(steps, shorter, fails)).toMatchObject({ plan: [7, 31], isMinimal: true });
+    expect(await shrinkPlan(steps, shorterLists, fails)).toMatchObject({
+      plan: [7, 31],
+      isMinimal: true,
+    });
   });
 
   test('stops at its limit with a plan that still fails', async () => {
-    const { plan, ...rest } = await shrink(steps, shorter, fails, 6);
+    const { plan, ...rest } = await shrinkPlan(steps, shorterLists, fails, 6);
     expect(rest).toEqual({ runs: 6, isMinimal: false });
     expect(await fails(plan)).toBe(true);
   });
@@ -29,11 +32,11 @@ describe('shrinking', () => {
       'timed out after N ms waiting for: a leader',
     ],
   ])('names the checker of %j', (text, checker) => {
-    expect(checkerOf(`seed 3, at 12.500 ms: ${text}`)).toBe(checker);
+    expect(failureKindOf(`seed 3, at 12.500 ms: ${text}`)).toBe(checker);
   });
 
   test('starts from a plan that gives the run of its seed, also as JSON', async () => {
-    const job: Job = { scenario: 'failover', seed: 3 };
+    const job: SimulationJob = { scenario: 'failover', seed: 3 };
     const plan: unknown = JSON.parse(JSON.stringify(plannerOf('failover').draw(3, undefined)));
     const { figures } = await runJob(job);
     expect(figures).toBeDefined();
@@ -42,7 +45,7 @@ describe('shrinking', () => {
 });
 
 describe('a job', () => {
-  const job: Job = { scenario: 'drills', profile: 'stale-fetch', seed: 1 };
+  const job: SimulationJob = { scenario: 'drills', profile: 'stale-fetch', seed: 1 };
 
   test('gives transcript and coverage without changing the run', async () => {
     const { figures, transcript } = await runJob({

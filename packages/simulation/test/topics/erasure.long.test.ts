@@ -1,6 +1,6 @@
 /** `erasure.deadline.ms`: the bytes of erased records leave all files, or the status says why not. */
 import { crc32c } from '@relevo/record/crc32c';
-import { knownExtentOf, verifyLog } from '@relevo/log/tools/verify-log';
+import { requiredOffsetRangeOf, verifyLog } from '@relevo/log/tools/verify-log';
 import { expect, test } from 'vitest';
 import { hasClosedFiles, replicasOn } from '#compiled/checkers/quiet-checker';
 import { TIERED, numbers, staged } from '../stages/archive-stage.ts';
@@ -52,7 +52,7 @@ async function expectIntact(stage: Stage, topic: string) {
     const disk = stage.cluster.process(id).disk.port();
     const directory = `${rootOf(stage)}/${topic}-0`;
     const report = verifyLog(
-      { directory, known: knownExtentOf(disk, directory) },
+      { directory, known: requiredOffsetRangeOf(disk, directory) },
       { disk, crc32c },
     );
     expect(report.findings.filter(({ severity }) => severity === 'damage')).toEqual([]);

@@ -15,7 +15,7 @@ import type { ClusterOptions } from '@relevo/simulation/simulated-cluster';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
 import { CheckedCluster } from '#compiled/cluster/checked-cluster';
-import { UndoWorkload } from '#compiled/workloads/undo';
+import { TopicRestoreWorkload } from '#compiled/workloads/undo';
 import { expect, test } from 'vitest';
 import { HAS_FIXED_SEEDS, historySeeds } from '../../../../test/lib/history-seeds.ts';
 
@@ -79,7 +79,10 @@ test.each(historySeeds(3))(
       const cluster = new CheckedCluster(world, { snapshotEntries: 5, settings: () => SMALL });
       await cluster.start();
       const client = await connectClient(world, 'client', cluster.addresses);
-      const workload = await UndoWorkload.start({ world, cluster, client }, { mayFill: false });
+      const workload = await TopicRestoreWorkload.start(
+        { world, cluster, client },
+        { mayFill: false },
+      );
       for (let step = 1; step <= 24; step++) {
         await workload.step();
         if (step % 12 !== 0) continue;

@@ -1,13 +1,13 @@
 /** Replays a test's input as a backlog, as if the application had been down, and compares the results. */
 import { messageOf } from '@relevo/base/errors';
 import type { PreparedRecord } from '@relevo/client/internal';
-import type { Plan } from '../topology/plan.ts';
-import { Comparison } from './comparison.ts';
-import { Faults } from './faults.ts';
-import { Simulation } from './simulation.ts';
+import type { TopologyPlan } from '../topology/plan.ts';
+import { RunComparison } from './comparison.ts';
+import { FaultPicker } from './faults.ts';
+import { TopologySimulation } from './simulation.ts';
 
 /** One call of `send` or `advance`. */
-export interface Call {
+export interface DriverCall {
   readonly records: readonly PreparedRecord[];
   /** The test driver's virtual time after this call of `send` or `advance`. */
   readonly wallMs: number;
@@ -18,23 +18,23 @@ const OUTAGES = 4;
 
 /** Replays the test's calls as one backlog, then with restarts. Rejects if outputs or stores differ from `live`. */
 export async function compareWithBacklog(
-  live: Simulation,
-  newPlan: () => Plan,
-  calls: readonly Call[],
+  live: TopologySimulation,
+  newPlan: () => TopologyPlan,
+  calls: readonly DriverCall[],
   seed: number,
 ): Promise<void> {
   const lastSend = calls.findLastIndex(({ records }) => records.length > 0);
   for (const hasRestarts of [false, true]) {
-    const choices = new Faults(seed);
-    const simulation = new Simulation(newPlan, 0, hasRestarts ? choices : undefined);
+    const choices = new FaultPicker(seed);
+    const simulation = new TopologySimulation(newPlan, 0, hasRestarts ? choices : undefined);
     try {
       for (const [index, { records, wallMs }] of calls.entries()) {
         for (const record of records) simulation.topic(record.topic).append(record);
         if (index > lastSend) await simulation.run(wallMs - simulation.wallMs());
-        else if (index === lastSend || (hasRestarts && choices.below(lastSend) < OUTAGES))
+        else if (index === lastSend || (hasRestarts && choices.randomBelow(lastSend) < OUTAGES))
           await simulation.restart(wallMs, choices);
       }
-      new Comparison(live, simulation, { hasSameClock: false }).check();
+      new RunComparison(live, simulation, { hasSameClock: false }).check();
     } catch (cause) {
       throw new Error(
         `${hasRestarts ? 'with restarts' : 'as a backlog'} (seed ${seed}), ${messageOf(cause)}; ` +
@@ -48,7 +48,7 @@ export async function compareWithBacklog(
 }
 
 /** Returns a hint for the error message if the options `lateness` and `idle` could have made the runs differ. */
-function latenessAdvice(live: Simulation, other: Simulation): string {
+function latenessAdvice(live: TopologySimulation, other: TopologySimulation): string {
   const { settings, steps } = live.plan.graph;
   const isRepeatable = settings.lateness === 'plain' && settings.idleMs === Infinity;
   if (isRepeatable || !steps.some(({ hasTimers }) => hasTimers)) return '';

@@ -1,23 +1,27 @@
 /** Compares the outputs and the stores of two runs of a topology. */
 import type { StoreLayout } from '../operators/operator.ts';
 import type { LoggedRecord } from './memory-topics.ts';
-import type { Simulation } from './simulation.ts';
+import type { TopologySimulation } from './simulation.ts';
 
 const SHOWN_LENGTH_MAX = 500;
 /** The placeholder for a deleted entry. No encoded value equals this text. */
 const DELETED = 'no value';
 
-export class Comparison {
-  readonly #clean: Simulation;
-  readonly #other: Simulation;
+export class RunComparison {
+  readonly #clean: TopologySimulation;
+  readonly #other: TopologySimulation;
   readonly #hasSameClock: boolean;
   /** How many records of each topic have already been compared between the two test runs. */
   readonly #compared = new Map<readonly LoggedRecord[], number>();
   /** The contents of each state store at the last comparison, when both test runs still matched. */
-  readonly #agreed = new Map<string, Map<string, string>>();
+  readonly #lastEqualStores = new Map<string, Map<string, string>>();
 
   /** Timestamps are compared only with `hasSameClock`, because some outputs are stamped with the current time. */
-  constructor(clean: Simulation, other: Simulation, options: { readonly hasSameClock: boolean }) {
+  constructor(
+    clean: TopologySimulation,
+    other: TopologySimulation,
+    options: { readonly hasSameClock: boolean },
+  ) {
     this.#clean = clean;
     this.#other = other;
     this.#hasSameClock = options.hasSameClock;
@@ -45,8 +49,8 @@ export class Comparison {
     const changelog = this.#clean.plan.graph.internalTopic(store, 'changelog');
     const expected = lastValues(this.#newRecords(this.#clean, changelog));
     const actual = lastValues(this.#newRecords(this.#other, changelog));
-    const agreed = this.#agreed.get(store) ?? new Map<string, string>();
-    this.#agreed.set(store, agreed);
+    const agreed = this.#lastEqualStores.get(store) ?? new Map<string, string>();
+    this.#lastEqualStores.set(store, agreed);
     for (const key of new Set([...expected.keys(), ...actual.keys()])) {
       if (layout.kind === 'windows' && layout.isIncidental?.(key)) continue;
       const before = agreed.get(key) ?? DELETED;
@@ -60,7 +64,7 @@ export class Comparison {
     }
   }
 
-  #newRecords(simulation: Simulation, topic: string): LoggedRecord[] {
+  #newRecords(simulation: TopologySimulation, topic: string): LoggedRecord[] {
     const { records } = simulation.topic(topic);
     const added = records.slice(this.#compared.get(records));
     this.#compared.set(records, records.length);

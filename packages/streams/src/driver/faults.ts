@@ -20,7 +20,7 @@ const FAULTS: readonly Fault[] = [
 ];
 
 /** Randomly picks the crashes and rebalances to inject into a test. The same seed gives the same faults. */
-export class Faults {
+export class FaultPicker {
   readonly counts: FaultCounts = {
     crashesBeforeCommit: 0,
     crashesAfterCommit: 0,
@@ -40,7 +40,7 @@ export class Faults {
     return this.#total < 2;
   }
 
-  below(count: number): number {
+  randomBelow(count: number): number {
     return (
       createHash('sha256')
         .update(`${this.seed}/${this.#draws++}`)
@@ -52,7 +52,9 @@ export class Faults {
   /** Picks the fault to inject at a commit, if any. Faults get rarer over time, to keep long tests fast. */
   next(): Fault | undefined {
     const fault =
-      FAULTS[this.isOpening ? this.#total : this.below(FAULTS.length + 1 + (this.#total >> 2))];
+      FAULTS[
+        this.isOpening ? this.#total : this.randomBelow(FAULTS.length + 1 + (this.#total >> 2))
+      ];
     if (fault === undefined) return undefined;
     this.#total++;
     this.counts[fault]++;

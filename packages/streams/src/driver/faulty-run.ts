@@ -3,19 +3,19 @@
  * rebalances. After each call, the outputs and stores must equal those of the normal run.
  */
 import { messageOf } from '@relevo/base/errors';
-import type { Plan } from '../topology/plan.ts';
-import { Comparison } from './comparison.ts';
-import type { Faults } from './faults.ts';
-import { Simulation } from './simulation.ts';
+import type { TopologyPlan } from '../topology/plan.ts';
+import { RunComparison } from './comparison.ts';
+import type { FaultPicker } from './faults.ts';
+import { TopologySimulation } from './simulation.ts';
 
 export class FaultyRun {
-  readonly simulation: Simulation;
-  readonly #comparison: Comparison;
+  readonly simulation: TopologySimulation;
+  readonly #comparison: RunComparison;
   readonly #seed: number;
 
-  constructor(clean: Simulation, newPlan: () => Plan, faults: Faults) {
-    this.simulation = new Simulation(newPlan, clean.wallMs(), faults);
-    this.#comparison = new Comparison(clean, this.simulation, { hasSameClock: true });
+  constructor(clean: TopologySimulation, newPlan: () => TopologyPlan, faults: FaultPicker) {
+    this.simulation = new TopologySimulation(newPlan, clean.wallMs(), faults);
+    this.#comparison = new RunComparison(clean, this.simulation, { hasSameClock: true });
     this.#seed = faults.seed;
   }
 

@@ -2,7 +2,7 @@
 import { assert } from '@relevo/base/assert';
 import type { Counters } from '../metrics.ts';
 import { GlobalStore } from '../state/global-store.ts';
-import type { Plan } from '../topology/plan.ts';
+import type { TopologyPlan } from '../topology/plan.ts';
 import { MemoryTopic } from './memory-topics.ts';
 
 export class GlobalTables {
@@ -10,7 +10,7 @@ export class GlobalTables {
 
   /** Creates a store for each global table, and adds the table's topic to `topics` if it is missing. */
   constructor(
-    { graph, globalPartitions }: Plan,
+    { graph, globalPartitions }: TopologyPlan,
     topics: Map<string, MemoryTopic>,
     counters: Counters,
   ) {

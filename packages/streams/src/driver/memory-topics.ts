@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { assert } from '@relevo/base/assert';
 import { offset as checkedOffset } from '@relevo/base/ids';
-import { keyedPartition } from '@relevo/client/internal';
+import { partitionForKey } from '@relevo/client/internal';
 import type { PreparedRecord } from '@relevo/client/internal';
 import type { Field } from '../operators/operator.ts';
 import type { RawRecord, RecordSource } from '../task/input.ts';
@@ -48,7 +48,7 @@ export class MemoryTopic {
   append({ key, value, headers, timestamp, ...given }: PreparedRecord): number {
     const count = this.partitions.length;
     const partition =
-      given.partition ?? (key === null ? this.#keyless++ % count : keyedPartition(key, count));
+      given.partition ?? (key === null ? this.#keyless++ % count : partitionForKey(key, count));
     const { records } = this.partition(partition);
     const offset = checkedOffset(records.length);
     const record = {

@@ -10,14 +10,14 @@ import type { StoreHost } from '../queries.ts';
 import type { GlobalStore } from '../state/global-store.ts';
 import type { LocalStore } from '../state/local-store.ts';
 import { MemoryStorage } from '../state/memory-storage.ts';
-import { peersDelayMs, quietInputs } from '../task/quiet.ts';
-import { DEFAULT_LIMITS } from '../task/task-state.ts';
+import { peersDelayMs, idleInputs } from '../task/quiet.ts';
+import { DEFAULT_TOPIC_LIMITS } from '../task/task-state.ts';
 import type { TaskHost, TopicLimits } from '../task/task-state.ts';
 import { Task } from '../task/task.ts';
 import type { Checkpoint } from '../task/task.ts';
-import { mistake } from '../topology/graph.ts';
-import type { Plan, Stage } from '../topology/plan.ts';
-import type { Faults } from './faults.ts';
+import { topologyError } from '../topology/graph.ts';
+import type { TopologyPlan, SubTopology } from '../topology/plan.ts';
+import type { FaultPicker } from './faults.ts';
 import { GlobalTables } from './global-tables.ts';
 import { MemorySource, MemoryTopic } from './memory-topics.ts';
 
@@ -43,23 +43,23 @@ const BYTES_MAX = 4 * 1024 * 1024;
 /** Buffer limits for runs with injected faults. They are tiny, so that tasks commit, and can crash, very often. */
 const FAULTY = { bytesMax: 4_096, keysInMemoryMax: 64, recordsMax: 20 };
 
-export class Simulation implements TaskHost, StoreHost {
-  readonly plan: Plan;
+export class TopologySimulation implements TaskHost, StoreHost {
+  readonly plan: TopologyPlan;
   readonly isRealTime = false;
   readonly topics: Map<string, MemoryTopic> = new Map();
   readonly counters: Counters = new Counters();
   tracing: TaskHost['tracing'];
   readonly #globals: GlobalTables;
-  readonly #newPlan: () => Plan;
-  readonly #faults: Faults | undefined;
+  readonly #newPlan: () => TopologyPlan;
+  readonly #faults: FaultPicker | undefined;
   readonly #slots: Slot[] = [];
   #startedMs: number;
   #wallMs: number;
   /** The topology for newly started tasks. It is rebuilt after each injected fault, as a new process would do. */
-  #currentPlan: Plan;
+  #currentPlan: TopologyPlan;
   #woken = deferred<void>();
 
-  constructor(newPlan: () => Plan, wallMs: number, faults?: Faults) {
+  constructor(newPlan: () => TopologyPlan, wallMs: number, faults?: FaultPicker) {
     this.plan = this.#currentPlan = newPlan();
     this.#newPlan = newPlan;
     this.#faults = faults;
@@ -85,14 +85,16 @@ export class Simulation implements TaskHost, StoreHost {
     this.#wallMs += elapsedMs;
     for (let round = 0; round < ROUNDS_MAX; round++) {
       let hasProgressed = false;
-      for (const slot of this.#slots) hasProgressed = (await this.#turn(slot)) || hasProgressed;
+      for (const slot of this.#slots) hasProgressed = (await this.#runTask(slot)) || hasProgressed;
       if (!hasProgressed) return;
     }
-    throw mistake('the topology does not come to rest; does it write to a topic that it reads?');
+    throw topologyError(
+      'the topology does not come to rest; does it write to a topic that it reads?',
+    );
   }
 
   /** Restarts all tasks with the clock at `wallMs`. They then run in random order, to mimic separate instances. */
-  async restart(wallMs: number, choices: Faults): Promise<void> {
+  async restart(wallMs: number, choices: FaultPicker): Promise<void> {
     const slots = this.#slots;
     for (const slot of slots) {
       const { running } = slot;
@@ -104,8 +106,8 @@ export class Simulation implements TaskHost, StoreHost {
     }
     this.#startedMs = this.#wallMs = wallMs;
     for (let turn = 0; turn < slots.length * UNEVEN_TURNS; turn++) {
-      const slot = slots[choices.below(slots.length)];
-      if (slot !== undefined) await this.#turn(slot, (lag) => choices.below(lag + 1));
+      const slot = slots[choices.randomBelow(slots.length)];
+      if (slot !== undefined) await this.#runTask(slot, (lag) => choices.randomBelow(lag + 1));
     }
     await this.run(0);
   }
@@ -129,7 +131,7 @@ export class Simulation implements TaskHost, StoreHost {
   }
 
   limitsOf(): TopicLimits {
-    return DEFAULT_LIMITS;
+    return DEFAULT_TOPIC_LIMITS;
   }
 
   wake(): void {
@@ -138,22 +140,22 @@ export class Simulation implements TaskHost, StoreHost {
 
   warn(): void {}
 
-  partitionsOf({ partitions }: Stage): readonly number[] {
+  partitionsOf({ partitions }: SubTopology): readonly number[] {
     return Array.from({ length: partitions }, (_, partition) => partition);
   }
 
-  currentStore(stage: Stage, changelog: string, partition: number): LocalStore | undefined {
+  currentStore(stage: SubTopology, changelog: string, partition: number): LocalStore | undefined {
     return this.#slots
       .find((slot) => this.plan.stages[slot.stageIndex] === stage && slot.partition === partition)
       ?.storage.open(changelog, partition);
   }
 
-  async locate(_: Stage, partition: number): Promise<KeyLocation> {
+  async locate(_: SubTopology, partition: number): Promise<KeyLocation> {
     return { partition, isLocal: true, address: this.plan.graph.settings.address || undefined };
   }
 
   /** Runs a task, and returns whether it committed. `unfetched` says how many of the newest records to hide. */
-  async #turn(slot: Slot, unfetched: (lag: number) => number = () => 0): Promise<boolean> {
+  async #runTask(slot: Slot, unfetched: (lag: number) => number = () => 0): Promise<boolean> {
     await this.#globals.catchUp();
     const { commits, recordsWritten } = this.counters;
     let ends: readonly number[] | undefined;
@@ -165,12 +167,12 @@ export class Simulation implements TaskHost, StoreHost {
         source.end = ends[index] ?? 0;
         source.fetchedEnd = source.end - unfetched(source.lag);
       }
-      isDone = await this.#work(task);
+      isDone = await this.#runToCheckpoint(task);
       const checkpoint = await this.#drain(task);
       if (checkpoint !== undefined) await this.#commit(slot, running, checkpoint);
       isDone &&= slot.running === running;
       if (this.counters.recordsWritten - recordsWritten > WRITTEN_MAX)
-        throw mistake(
+        throw topologyError(
           `one call has written more than ${WRITTEN_MAX} records; does a timer repeat for years?`,
         );
     }
@@ -178,11 +180,11 @@ export class Simulation implements TaskHost, StoreHost {
   }
 
   /** Runs the task up to its next checkpoint, and returns whether it has done all that it can. */
-  async #work(task: Task): Promise<boolean> {
+  async #runToCheckpoint(task: Task): Promise<boolean> {
     let recordsLeft =
-      this.#faults?.below(this.#faults.isOpening ? 1 : FAULTY.recordsMax) ?? Infinity;
+      this.#faults?.randomBelow(this.#faults.isOpening ? 1 : FAULTY.recordsMax) ?? Infinity;
     for (const isLast of [false, true]) {
-      if (isLast) this.#tellQuiet(task);
+      if (isLast) this.#reportIdleInputs(task);
       for (;;) {
         if (task.run(() => recordsLeft-- > 0) || task.state.isFull) return false;
         if (!task.isWaiting) break;
@@ -201,11 +203,11 @@ export class Simulation implements TaskHost, StoreHost {
     }
   }
 
-  #tellQuiet(task: Task): void {
+  #reportIdleInputs(task: Task): void {
     const sinceMs = this.#wallMs - this.plan.graph.settings.idleMs;
     if (sinceMs < this.#startedMs) return;
     const committed = [...this.topics.values()].flatMap(({ partitions }) => partitions);
-    for (const input of quietInputs(this.plan, [task], sinceMs)) {
+    for (const input of idleInputs(this.plan, [task], sinceMs)) {
       const { topic, partition } = input.source;
       const endOffset = this.topic(topic).partition(partition).records.length;
       input.quiet = { endOffset, sinceMs, peersDelayMs: peersDelayMs(this.plan, topic, committed) };
@@ -244,7 +246,7 @@ export class Simulation implements TaskHost, StoreHost {
     const plan = this.#currentPlan;
     const stage = plan.stages[stageIndex];
     if (stage === undefined || [...plan.topics.keys()].some((topic) => !this.topics.has(topic)))
-      throw mistake('the function must build the same topology each time, with the same id');
+      throw topologyError('the function must build the same topology each time, with the same id');
     const localStore = (changelog: string): LocalStore => storage.open(changelog, partition);
     for (const changelog of stage.changelogs) {
       const { records } = this.topic(changelog).partition(partition);
@@ -270,12 +272,12 @@ export class Simulation implements TaskHost, StoreHost {
 }
 
 /** Sorts the sub-topologies so that the one that writes a repartition topic runs before the one that reads it. */
-function writersFirst(plan: Plan): (readonly [number, Stage])[] {
-  const depthOf = (stage: Stage): number => {
+function writersFirst(plan: TopologyPlan): (readonly [number, SubTopology])[] {
+  const depthOf = (stage: SubTopology): number => {
     const found = new Set([stage]);
     for (const { sources } of found)
       for (const source of sources)
-        if (source.kind === 'repartition') found.add(plan.stageOf(source.writer));
+        if (source.kind === 'repartition') found.add(plan.subTopologyOf(source.writer));
     return found.size;
   };
   return [...plan.stages.entries()].sort(([, a], [, b]) => depthOf(a) - depthOf(b));

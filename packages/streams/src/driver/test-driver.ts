@@ -3,39 +3,39 @@ import { Semaphore } from '@relevo/base/semaphore';
 import { stringHeaders } from '@relevo/client';
 import type { Serializer, Topic, TopicRecord } from '@relevo/client';
 import {
-  checkNames,
+  checkOptionNames,
   encodeRecord,
-  flag,
+  checkedBoolean,
   isTopic,
   loadTracing,
-  unknownName,
-  wholeWithin,
-  withNewTopicKey,
-  withoutIds,
+  unknownOptionError,
+  checkedInteger,
+  withCanonicalKey,
+  withoutSchemaIdHeaders,
 } from '@relevo/client/internal';
 import type { PreparedRecord } from '@relevo/client/internal';
 import type { KeyInput, SourceOptions } from '../api.ts';
 import { StreamsApp } from '../app.ts';
-import { copyOf, ownBytes } from '../copy.ts';
-import { msOf } from '../durations.ts';
+import { deepCopy, copyIfBytes } from '../copy.ts';
+import { durationToMs } from '../durations.ts';
 import type { Duration } from '../durations.ts';
 import type { StreamsMetrics } from '../metrics.ts';
 import type { Field } from '../operators/operator.ts';
-import type { Fields } from '../deserialization.ts';
-import { outputOf as plainValue } from '../output-format.ts';
-import { storesOf } from '../queries.ts';
+import type { DeserializedFields } from '../deserialization.ts';
+import { serializeOutput as plainValue } from '../output-format.ts';
+import { storeOpenerOf } from '../queries.ts';
 import type { OpenStore } from '../queries.ts';
 import type { Graph } from '../topology/graph.ts';
-import { Plan } from '../topology/plan.ts';
-import { decodeFields, nameOf } from '../typed-topics.ts';
-import { checkedTime, keyText } from '../values.ts';
+import { TopologyPlan } from '../topology/plan.ts';
+import { decodeFields, topicNameOf } from '../typed-topics.ts';
+import { checkedTimestamp, keyText } from '../values.ts';
 import { compareWithBacklog } from './backlog-runs.ts';
-import type { Call } from './backlog-runs.ts';
-import { Faults } from './faults.ts';
+import type { DriverCall } from './backlog-runs.ts';
+import { FaultPicker } from './faults.ts';
 import type { FaultCounts } from './faults.ts';
 import { FaultyRun } from './faulty-run.ts';
 import type { LoggedRecord } from './memory-topics.ts';
-import { Simulation } from './simulation.ts';
+import { TopologySimulation } from './simulation.ts';
 
 export interface TestDriverOptions {
   /** The partition count of all input topics, or of each topic by name. Default: 1. */
@@ -90,41 +90,48 @@ export class TestDriver {
   readonly store: OpenStore;
   /** How many faults of each kind the run with a `seed` has had so far. */
   readonly faults: Readonly<FaultCounts>;
-  readonly #clean: Simulation;
+  readonly #clean: TopologySimulation;
   readonly #faulty: FaultyRun | undefined;
-  readonly #newPlan: () => Plan;
+  readonly #newPlan: () => TopologyPlan;
   readonly #seed: number;
-  readonly #history: Call[] = [];
+  readonly #history: DriverCall[] = [];
   readonly #isTraced: boolean;
   readonly #calls = new Semaphore(1);
   readonly #outputs = new Map<string, { read: number }>();
 
   constructor(app: StreamsApp | (() => StreamsApp), options: TestDriverOptions) {
-    checkNames('test driver', options, { partitions: true, seed: true, now: true, tracing: true });
+    checkOptionNames('test driver', options, {
+      partitions: true,
+      seed: true,
+      now: true,
+      tracing: true,
+    });
     const { partitions = 1, seed, now = Date.UTC(2100, 0) } = options;
-    const newPlan = (): Plan => {
+    const newPlan = (): TopologyPlan => {
       const graph = StreamsApp.graphOf(typeof app === 'function' ? app() : app);
       const inputs = sourcesOf(graph).map(({ topic }) => topic);
       const unknown = Object.keys(partitions).find((topic) => !inputs.includes(topic));
       if (unknown !== undefined)
-        throw unknownName('the application does not read', unknown, inputs);
+        throw unknownOptionError('the application does not read', unknown, inputs);
       const countOf = (topic: string): number =>
-        wholeWithin(
+        checkedInteger(
           'partitions',
           typeof partitions === 'object' ? (partitions[topic] ?? 1) : partitions,
           1,
           PARTITIONS_MAX,
         );
-      return new Plan(graph, (topic) => (inputs.includes(topic) ? countOf(topic) : undefined));
+      return new TopologyPlan(graph, (topic) =>
+        inputs.includes(topic) ? countOf(topic) : undefined,
+      );
     };
-    const faults = new Faults(wholeWithin('seed', seed ?? 0, 0, Number.MAX_SAFE_INTEGER));
-    this.#isTraced = flag('tracing', options.tracing ?? false);
+    const faults = new FaultPicker(checkedInteger('seed', seed ?? 0, 0, Number.MAX_SAFE_INTEGER));
+    this.#isTraced = checkedBoolean('tracing', options.tracing ?? false);
     this.faults = faults.counts;
     this.#newPlan = newPlan;
     this.#seed = faults.seed;
-    this.#clean = new Simulation(newPlan, checkedTime('now', now));
+    this.#clean = new TopologySimulation(newPlan, checkedTimestamp('now', now));
     this.#faulty = seed === undefined ? undefined : new FaultyRun(this.#clean, newPlan, faults);
-    this.store = storesOf(this.#clean.plan.graph, async () => this.#clean);
+    this.store = storeOpenerOf(this.#clean.plan.graph, async () => this.#clean);
     for (const [topic, { role }] of this.#clean.plan.topics)
       if (role === 'output') this.#outputs.set(topic, { read: 0 });
   }
@@ -141,13 +148,13 @@ export class TestDriver {
   /** Writes the records, and processes them. Rejects as `app.run` would, or if the run with faults differs. */
   send(topic: string, records: TestInput | readonly TestInput[]): Promise<void>;
   send(to: string | Topic, records: TestInput | readonly TestInput[]): Promise<void> {
-    const topic = nameOf(to);
-    const inputs = copyOf([records].flat()) as TestInput[];
+    const topic = topicNameOf(to);
+    const inputs = deepCopy([records].flat()) as TestInput[];
     return this.#calls.runEagerly(async () => {
       const sources = sourcesOf(this.#clean.plan.graph);
       const source = sources.find((each) => each.topic === topic);
       if (source === undefined)
-        throw unknownName(
+        throw unknownOptionError(
           'the application does not read',
           topic,
           sources.map((each) => each.topic),
@@ -160,7 +167,7 @@ export class TestDriver {
 
   /** Lets time pass without records, so that windows close and timers fire. Rejects like `send`. */
   advance(duration: Duration): Promise<void> {
-    return this.#calls.runEagerly(() => this.#run(msOf('the time to advance', duration)));
+    return this.#calls.runEagerly(() => this.#run(durationToMs('the time to advance', duration)));
   }
 
   /**
@@ -185,10 +192,10 @@ export class TestDriver {
       value: values,
     }: { readonly value?: Pick<Serializer<never, Value | null>, 'deserialize'> } = {},
   ): TestOutput<Value>[] {
-    const topic = nameOf(from);
+    const topic = topicNameOf(from);
     const output = this.#outputs.get(topic);
     if (output === undefined)
-      throw unknownName('the application does not write', topic, [...this.#outputs.keys()]);
+      throw unknownOptionError('the application does not write', topic, [...this.#outputs.keys()]);
     const records = this.#clean.topic(topic).records.slice(output.read);
     output.read += records.length;
     return records.map(
@@ -197,7 +204,7 @@ export class TestDriver {
           ...outputOf(record),
           ...(isTopic(from) && {
             ...keyAndValue(decodeFields(from, record, undefined)),
-            headers: stringHeaders({ headers: withoutIds(from, record.headers) }),
+            headers: stringHeaders({ headers: withoutSchemaIdHeaders(from, record.headers) }),
           }),
           ...(values && { value: values.deserialize(record.value) }),
         }) as TestOutput<Value>,
@@ -212,7 +219,7 @@ export class TestDriver {
     { topic, options, definition }: Source,
     input: TestInput,
   ): Promise<PreparedRecord> {
-    checkNames('record', input, {
+    checkOptionNames('record', input, {
       key: true,
       value: true,
       timestamp: true,
@@ -221,21 +228,21 @@ export class TestDriver {
     });
     const { key, value, timestamp = this.now, headers = {}, partition } = input;
     if (partition !== undefined)
-      wholeWithin('partition', partition, 0, this.#clean.topic(topic).partitions.length - 1);
+      checkedInteger('partition', partition, 0, this.#clean.topic(topic).partitions.length - 1);
     const list = Object.entries(headers).map(([name, text]) => [name, Buffer.from(text)] as const);
     const fields = definition
-      ? withNewTopicKey(
+      ? withCanonicalKey(
           encodeRecord({ takes: 'input', ...definition }, { key, value, headers: list }),
         )
       : {
-          key: ownBytes(await fieldOf(key, options.key, keyText)),
-          value: ownBytes(await fieldOf(value, options.value, plainValue)),
+          key: copyIfBytes(await fieldOf(key, options.key, keyText)),
+          value: copyIfBytes(await fieldOf(value, options.value, plainValue)),
           headers: list,
         };
     return {
       topic,
       ...fields,
-      timestamp: checkedTime('a timestamp', timestamp),
+      timestamp: checkedTimestamp('a timestamp', timestamp),
       partition,
       choose: undefined,
     };
@@ -251,7 +258,7 @@ export class TestDriver {
   }
 }
 
-const keyAndValue = ({ key, value }: Fields): Fields => ({ key, value });
+const keyAndValue = ({ key, value }: DeserializedFields): DeserializedFields => ({ key, value });
 
 const sourcesOf = ({ steps, globalTables }: Graph): Source[] => [
   ...steps.flatMap(({ reads }) => (reads?.kind === 'input' ? reads : [])),

@@ -6,38 +6,43 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { RelevoError } from '@relevo/client';
-import { SLOW_MS, deferred, slowCall, withWork } from '@relevo/client/internal';
+import {
+  SLOW_CALL_MS,
+  deferred,
+  slowCallProblem,
+  withUnfinishedWork,
+} from '@relevo/client/internal';
 import type {
   Activity,
   OwnedPartition,
-  Progress,
+  CommittableOffset,
   TransactionalMember,
 } from '@relevo/client/internal';
 import type { StreamsMetrics } from '../metrics.ts';
-import { withCalls } from '../task/running-calls.ts';
+import { withRunningCalls } from '../task/running-calls.ts';
 import { Task } from '../task/task.ts';
 import type { Checkpoint } from '../task/task.ts';
 import type { TaskHost } from '../task/task-state.ts';
-import { mistake } from '../topology/graph.ts';
-import type { Plan, Stage } from '../topology/plan.ts';
-import type { Continuity } from './continuity.ts';
-import type { Restorer } from './restorer.ts';
+import { topologyError } from '../topology/graph.ts';
+import type { TopologyPlan, SubTopology } from '../topology/plan.ts';
+import type { InputContinuityCheck } from './continuity.ts';
+import type { StoreRestorer } from './restorer.ts';
 
 const POLL_MS = 5;
 const RETRY_MS = 500;
 const LASTING = new Set(['UNKNOWN_TOPIC_OR_PARTITION', 'STORAGE_ERROR']);
 
 interface TaskDeps {
-  readonly plan: Plan;
+  readonly plan: TopologyPlan;
   readonly member: TransactionalMember;
-  readonly continuity: Continuity;
-  readonly restorer: Restorer;
+  readonly continuity: InputContinuityCheck;
+  readonly restorer: StoreRestorer;
   readonly host: TaskHost;
   readonly hasTakenOver: () => boolean;
 }
 
 export class AssignedTask {
-  readonly stage: Stage;
+  readonly stage: SubTopology;
   readonly partition: number;
   readonly sources: readonly OwnedPartition[];
   /** The task itself, which exists only in the states running and finishing. */
@@ -50,13 +55,13 @@ export class AssignedTask {
   readonly endOffsets: Map<string, number> = new Map();
   readonly #committed = new Map<string, number | undefined>();
   /** The topics from which the task had processed events by its last checkpoint. */
-  readonly #takenFrom = new Set<string>();
+  readonly #processedTopics = new Set<string>();
   /** When a sample first saw the task check or restore its stores, in monotonic ms. */
   #restoringSinceMs: number | undefined;
   readonly #abort = new AbortController();
   readonly #ended = deferred<void>();
 
-  constructor(stage: Stage, partition: number, sources: readonly OwnedPartition[]) {
+  constructor(stage: SubTopology, partition: number, sources: readonly OwnedPartition[]) {
     this.stage = stage;
     this.partition = partition;
     this.sources = sources;
@@ -75,13 +80,13 @@ export class AssignedTask {
     const { plan, continuity, restorer, host } = deps;
     const { stage, partition, sources } = this;
     const { signal } = this.#abort;
-    const localStore = (changelog: string): ReturnType<Restorer['localStore']> =>
+    const localStore = (changelog: string): ReturnType<StoreRestorer['localStore']> =>
       restorer.localStore(changelog, partition);
     try {
       await this.#until(() => sources.every(({ position }) => position !== undefined));
       await this.#until(deps.hasTakenOver);
       await this.#retrying(host, async () => {
-        await this.#check(deps);
+        await this.#validateOffsets(deps);
         for (const changelog of stage.changelogs)
           await restorer.restore(changelog, partition, signal);
       });
@@ -96,13 +101,15 @@ export class AssignedTask {
   }
 
   /** Returns nothing if the task has nothing to commit now. */
-  checkpoint(continuity: Continuity): { checkpoint: Checkpoint; progress: Progress[] } | undefined {
+  checkpoint(
+    continuity: InputContinuityCheck,
+  ): { checkpoint: Checkpoint; progress: CommittableOffset[] } | undefined {
     const { task, sources } = this;
     if (task === undefined) return undefined;
-    for (const source of sources.filter(({ topic }) => !this.#takenFrom.has(topic))) {
+    for (const source of sources.filter(({ topic }) => !this.#processedTopics.has(topic))) {
       if (!task.inputs.some((input) => input.hasTaken && input.source.topic === source.topic))
         continue;
-      this.#takenFrom.add(source.topic);
+      this.#processedTopics.add(source.topic);
       continuity.markAsFeeding(source, task.state);
     }
     const checkpoint = task.checkpoint();
@@ -112,14 +119,14 @@ export class AssignedTask {
     const progress = sources.map((source) => {
       const metadata = checkpoint.metadata.get(source.topic) ?? '';
       return source.progress(
-        continuity.withStores(metadata, source, this.#takenFrom.has(source.topic)),
+        continuity.withStores(metadata, source, this.#processedTopics.has(source.topic)),
         checkpoint.offsets.get(source.topic),
       );
     });
     return { checkpoint, progress };
   }
 
-  committed(progress: readonly Progress[]): void {
+  committed(progress: readonly CommittableOffset[]): void {
     for (const { offset } of progress) this.#committed.set(offset.topic, offset.offset);
   }
 
@@ -145,12 +152,18 @@ export class AssignedTask {
     const { task, stage, partition, sources } = this;
     const [only] = sources.length === 1 ? sources : [];
     if (task !== undefined) {
-      const { calls, stepsBehind } = task.state;
+      const { calls, stepsWithDueTimers: stepsBehind } = task.state;
       const place = { partition, ...(only && { topic: only.topic }) };
-      return withCalls(withWork(activity, stepsBehind > 0 ? 0 : undefined), calls, place, nowMs);
+      return withRunningCalls(
+        withUnfinishedWork(activity, stepsBehind > 0 ? 0 : undefined),
+        calls,
+        place,
+        nowMs,
+      );
     }
     // The member itself reports a wait for committed offsets.
-    if (sources.some(({ position }) => position === undefined)) return withWork(activity, 0);
+    if (sources.some(({ position }) => position === undefined))
+      return withUnfinishedWork(activity, 0);
     const forMs = nowMs - Math.max((this.#restoringSinceMs ??= nowMs), movedMs);
     const topic = stage.changelogs[0] ?? sources[0]?.topic ?? '';
     const at = {
@@ -159,7 +172,11 @@ export class AssignedTask {
       topic,
       partition,
     } as const;
-    return withWork(activity, forMs, forMs < SLOW_MS ? [] : [slowCall(at, forMs)]);
+    return withUnfinishedWork(
+      activity,
+      forMs,
+      forMs < SLOW_CALL_MS ? [] : [slowCallProblem(at, forMs)],
+    );
   }
 
   end(): void {
@@ -169,7 +186,7 @@ export class AssignedTask {
     this.#ended.resolve();
   }
 
-  async #check({ continuity, member }: TaskDeps): Promise<void> {
+  async #validateOffsets({ continuity, member }: TaskDeps): Promise<void> {
     const { signal } = this.#abort;
     const read = this.sources.map((each) => ({
       topic: each.topic,
@@ -181,7 +198,7 @@ export class AssignedTask {
     // Throw only once we know that we still own the partitions. If this process was paused, the
     // mismatch may just come from their new owner's commits.
     await this.#until(() => member.mayRead());
-    throw mistake(problem);
+    throw topologyError(problem);
   }
 
   async #until(condition: () => boolean): Promise<void> {

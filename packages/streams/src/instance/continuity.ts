@@ -13,18 +13,18 @@
 import { createHash } from 'node:crypto';
 import { partitionName } from '@relevo/base/ids';
 import type { Gap, Relevo } from '@relevo/client';
-import { withProblem } from '@relevo/client/internal';
+import { withHealthProblem } from '@relevo/client/internal';
 import type { OwnedPartition } from '@relevo/client/internal';
-import { parseMetadata } from '../task/partition-clock.ts';
+import { parseOffsetMetadata } from '../task/partition-clock.ts';
 import type { TaskState } from '../task/task-state.ts';
-import { mistake, parentsOf, upstreamOf } from '../topology/graph.ts';
-import type { Stage } from '../topology/plan.ts';
+import { topologyError, parentsOf, upstreamOf } from '../topology/graph.ts';
+import type { SubTopology } from '../topology/plan.ts';
 import type { Deployment } from './deployment.ts';
 
 const needsRestart = (message: string): Error =>
-  withProblem(mistake(message), { cause: 'stopped', message });
+  withHealthProblem(topologyError(message), { cause: 'stopped', message });
 
-export class Continuity {
+export class InputContinuityCheck {
   readonly #relevo: Relevo;
   readonly #id: string;
   readonly #inputsTopic: string;
@@ -32,7 +32,7 @@ export class Continuity {
   readonly #topics: Deployment['topics'];
   readonly #plan: Deployment['plan'];
   /** The names of the stores that each topic feeds. */
-  readonly #fedStores = new Map<string, readonly string[]>();
+  readonly #storesByTopic = new Map<string, readonly string[]>();
   readonly #firstStores: readonly string[];
   /** The hashed names of this topology's state stores, joined by commas. They go into each offset's metadata. */
   readonly #storeList: string | undefined;
@@ -51,13 +51,13 @@ export class Continuity {
     for (const step of plan.graph.steps) {
       if (step.store === undefined) continue;
       for (const topic of upstreamOf(step, parentsOf).flatMap(({ reads }) => reads?.topic ?? []))
-        this.#fedStores.set(topic, [...(this.#fedStores.get(topic) ?? []), step.store]);
+        this.#storesByTopic.set(topic, [...(this.#storesByTopic.get(topic) ?? []), step.store]);
     }
   }
 
   /** Throws if a topic was recreated, failed over or restored since this instance started. */
   async checkTopics(
-    { changelogs }: Stage,
+    { changelogs }: SubTopology,
     sources: readonly { readonly topic: string; readonly topicId: string | undefined }[],
     signal: AbortSignal,
   ): Promise<void> {
@@ -66,7 +66,7 @@ export class Continuity {
     );
     for (const { topic, topicId } of [...sources, ...described]) {
       if (topicId === this.#topicIds.get(topic)) continue;
-      throw mistake(
+      throw topologyError(
         `"${topic}" was deleted and created again while this instance ran; restart it after relevo streams reset ${this.#id}`,
       );
     }
@@ -82,7 +82,7 @@ export class Continuity {
   ): Promise<string | undefined> {
     const [id, topic] = [this.#id, this.#inputsTopic];
     const problemsByKey = new Map<string, string>();
-    for (const source of sources.filter((each) => this.#fedStores.has(each.topic))) {
+    for (const source of sources.filter((each) => this.#storesByTopic.has(each.topic))) {
       const name = partitionName(source.topic, source.partition);
       if (!source.metadata) {
         problemsByKey.set(
@@ -112,7 +112,7 @@ export class Continuity {
   /** Returns an error message if the application must stop at this gap in a partition's offsets. */
   gapProblem({ topic, partition, from, to }: Gap): string | undefined {
     const { graph, topics } = this.#plan;
-    const isNeeded = this.#fedStores.has(topic) || topics.get(topic)?.role === 'repartition';
+    const isNeeded = this.#storesByTopic.has(topic) || topics.get(topic)?.role === 'repartition';
     if (!isNeeded || graph.settings.onExpired === 'skip') return undefined;
     const name = partitionName(topic, partition);
     const what =
@@ -125,7 +125,7 @@ export class Continuity {
   /** Notes in an internal topic that we have read these partitions, so that a later offset reset can be detected. */
   markAsRead(sources: readonly OwnedPartition[], task: TaskState): void {
     for (const { topic, partition } of sources)
-      if (this.#fedStores.has(topic)) this.#mark(partitionName(topic, partition), task);
+      if (this.#storesByTopic.has(topic)) this.#mark(partitionName(topic, partition), task);
   }
 
   /** Notes in an internal topic that this partition has begun to feed the state stores that a deployment added. */
@@ -137,7 +137,9 @@ export class Continuity {
   /** Adds to an offset's metadata which state stores existed when the partition's last event was processed. */
   withStores(metadata: string, source: OwnedPartition, hasTaken: boolean): string {
     const stores = hasTaken ? this.#storeList : storeListOf(source);
-    return stores === undefined ? metadata : JSON.stringify({ ...parseMetadata(metadata), stores });
+    return stores === undefined
+      ? metadata
+      : JSON.stringify({ ...parseOffsetMetadata(metadata), stores });
   }
 
   #mark(key: string, task: TaskState): void {
@@ -146,7 +148,7 @@ export class Continuity {
 
   #unlistedStores(source: OwnedPartition): string[] {
     const listed = storeListOf(source)?.split(',') ?? this.#firstStores.map(shortName);
-    return (this.#fedStores.get(source.topic) ?? []).filter(
+    return (this.#storesByTopic.get(source.topic) ?? []).filter(
       (store) => !listed.includes(shortName(store)),
     );
   }
@@ -157,6 +159,6 @@ const shortName = (store: string): string =>
   createHash('sha256').update(store).digest('base64url').slice(0, 4);
 
 function storeListOf({ metadata }: OwnedPartition): string | undefined {
-  const { stores }: { stores?: unknown } = parseMetadata(metadata);
+  const { stores }: { stores?: unknown } = parseOffsetMetadata(metadata);
   return typeof stores === 'string' ? stores : undefined;
 }

@@ -1,22 +1,22 @@
 /** Runs when an application starts: validates its topology, creates its topics, and saves the topology in a topic. */
 import type { ListedTopic, Relevo, RelevoError } from '@relevo/client';
-import { portsOf, readTopology, withProblem } from '@relevo/client/internal';
+import { clientPortsOf, readTopology, withHealthProblem } from '@relevo/client/internal';
 import { topologyEpochOf } from '@relevo/domain/stream-topology';
 import type { StoredTopology } from '@relevo/domain/stream-topology';
-import { conflicts, copyConflict } from '../topology/compatibility.ts';
-import { storeCrossings } from '../topology/crossings.ts';
-import { inputTopicsOf, mistake } from '../topology/graph.ts';
+import { topologyConflicts, copyConflict } from '../topology/compatibility.ts';
+import { unsafeStoreChanges } from '../topology/crossings.ts';
+import { inputTopicsOf, topologyError } from '../topology/graph.ts';
 import type { Graph } from '../topology/graph.ts';
-import { Plan } from '../topology/plan.ts';
-import { abandonedTopics, knownVersion, successor } from '../topology/versions.ts';
-import { configOf, deployedTopic, topicProblem, topicWarnings } from './topic-settings.ts';
+import { TopologyPlan } from '../topology/plan.ts';
+import { abandonedTopics, knownVersion, nextStoredTopology } from '../topology/versions.ts';
+import { topicConfigOf, deployedTopic, topicProblem, topicWarnings } from './topic-settings.ts';
 import type { DeployedTopic } from './topic-settings.ts';
-import { historyProblems, leftBehindProblems } from './history.ts';
+import { topicHistoryProblems, missingInternalTopicProblems } from './history.ts';
 import { admitRevision, areSameRevisions } from './revisions.ts';
-import { groupOf, hasUnreadEvents } from './unread-events.ts';
+import { describeApplicationGroup, hasUnreadEvents } from './unread-events.ts';
 
 export interface Deployment {
-  readonly plan: Plan;
+  readonly plan: TopologyPlan;
   readonly topics: ReadonlyMap<string, DeployedTopic>;
   readonly topology: StoredTopology;
   /** The topology that was stored when this instance started. */
@@ -27,13 +27,13 @@ export interface Deployment {
 export async function deploy(graph: Graph, relevo: Relevo): Promise<Deployment> {
   const { id } = graph.settings;
   const existing = await listTopics(relevo);
-  const plan = new Plan(graph, (topic) => existing.get(topic)?.partitions);
+  const plan = new TopologyPlan(graph, (topic) => existing.get(topic)?.partitions);
   const previous = existing.has(graph.topologyTopic) ? await readTopology(relevo, id) : undefined;
   const described = plan.describe();
   if (previous !== undefined) {
     refuseCopy(graph, previous, described);
     refuse(id, await problemsOf(plan, previous, existing, relevo));
-  } else refuse(id, await leftBehindProblems(plan, relevo.admin));
+  } else refuse(id, await missingInternalTopicProblems(plan, relevo.admin));
   const revisions = await admitRevision(previous, described, relevo);
   const internalTopics = [...described.internalTopics];
   if (described.stores.length > 0) internalTopics.push(graph.inputsTopic);
@@ -52,9 +52,9 @@ export async function deploy(graph: Graph, relevo: Relevo): Promise<Deployment> 
     (topic) => [topic, topics.get(topic)?.timelineId ?? ''] as const,
   );
   const next = { ...described, internalTopics, topicIds, timelines, revisions };
-  const topology = successor(previous ?? next, next);
+  const topology = nextStoredTopology(previous ?? next, next);
   // Do not overwrite the topology that a newer version of the application has saved. If this is a
-  // rollback, `takeOver` overwrites it later, once this instance is assigned partitions.
+  // rollback, `activateTopology` overwrites it later, once this instance is assigned partitions.
   const isOlder = (topology.epoch ?? 0) < (previous?.epoch ?? 0);
   if (!isOlder && JSON.stringify(topology) !== JSON.stringify(previous))
     await store(relevo, graph, topology);
@@ -62,7 +62,7 @@ export async function deploy(graph: Graph, relevo: Relevo): Promise<Deployment> 
 }
 
 /** After a rebalance, makes our topology the saved one, unless a newer version of the application is running. */
-export async function takeOver(
+export async function activateTopology(
   { plan, topology, previous }: Deployment,
   relevo: Relevo,
   ownId: string,
@@ -78,7 +78,7 @@ export async function takeOver(
   if (
     members.some(({ memberId, target }) => target.length > 0 && topologyEpochOf(memberId) < epoch)
   ) {
-    throw mistake(
+    throw topologyError(
       `instances of "${id}" with other stores or topics are running, and the brokers are too old to take their partitions away; stop those instances first, or upgrade the brokers`,
     );
   }
@@ -90,15 +90,19 @@ export async function takeOver(
   }
   const revisions = await admitRevision(stored, topology, relevo, ownId);
   if ((stored.epoch ?? 0) !== epoch)
-    await store(relevo, plan.graph, successor(stored, { ...topology, revisions }));
+    await store(relevo, plan.graph, nextStoredTopology(stored, { ...topology, revisions }));
   else if (!areSameRevisions(revisions, stored.revisions))
     await store(relevo, plan.graph, { ...stored, revisions });
 }
 
 /** Logs a refusal, which a restart would only meet again, and marks it as one for `health()`. Its text must quote no record. */
-export function reportRefusal(error: RelevoError, group: string, relevo: Relevo): RelevoError {
-  portsOf(relevo).logger.error('the application is refused', { group, why: error.message });
-  return withProblem(error, { cause: 'refused', message: error.message });
+export function reportRefusedDeployment(
+  error: RelevoError,
+  group: string,
+  relevo: Relevo,
+): RelevoError {
+  clientPortsOf(relevo).logger.error('the application is refused', { group, why: error.message });
+  return withHealthProblem(error, { cause: 'refused', message: error.message });
 }
 
 /** Refuses what may be another service. The message offers no reset, which would delete the state of the first. */
@@ -106,13 +110,13 @@ function refuseCopy({ settings }: Graph, stored: StoredTopology, next: StoredTop
   const conflict = knownVersion(stored, next)
     ? undefined
     : copyConflict(stored, next, settings.retiredTopics);
-  if (conflict !== undefined) throw mistake(`the id "${settings.id}" is taken: ${conflict}`);
+  if (conflict !== undefined) throw topologyError(`the id "${settings.id}" is taken: ${conflict}`);
 }
 
 function refuse(id: string, problems: readonly string[]): void {
   if (problems.length === 0) return;
   const lines = problems.map((problem) => `- ${problem}\n`).join('');
-  throw mistake(
+  throw topologyError(
     `the topology of "${id}" does not fit its stored state:\n${lines}Or compute everything anew: relevo streams reset ${id}`,
   );
 }
@@ -129,7 +133,7 @@ async function store(relevo: Relevo, graph: Graph, topology: StoredTopology): Pr
 
 /** Checks the topics that exist, and then creates the others. */
 async function prepareTopics(
-  plan: Plan,
+  plan: TopologyPlan,
   names: readonly string[],
   existing: ReadonlyMap<string, ListedTopic>,
   relevo: Relevo,
@@ -141,7 +145,7 @@ async function prepareTopics(
     const problems = [...topics].flatMap(
       ([topic, found]) => topicProblem(plan, topic, found) ?? [],
     );
-    if (problems.length > 0) throw mistake(problems.join('\n'));
+    if (problems.length > 0) throw topologyError(problems.join('\n'));
   };
   await check(names.filter((topic) => existing.has(topic)));
   const missing = names.filter((topic) => !existing.has(topic));
@@ -150,12 +154,12 @@ async function prepareTopics(
     await admin.createTopic({
       topic,
       partitions,
-      config: configOf(plan, topic),
+      config: topicConfigOf(plan, topic),
       ifNotExists: true,
     });
   }
   await check(missing);
-  const logger = portsOf(relevo).logger.child({ group: plan.graph.settings.id });
+  const logger = clientPortsOf(relevo).logger.child({ group: plan.graph.settings.id });
   for (const [topic, found] of topics)
     for (const why of topicWarnings(plan, topic, found))
       logger.warn('a setting of a topic can lose data', { why });
@@ -166,13 +170,13 @@ const listTopics = async ({ admin }: Relevo): Promise<ReadonlyMap<string, Listed
   new Map((await admin.listTopics()).map((listed) => [listed.topic, listed]));
 
 /** The topics whose ids are stored, because offsets and state are invalid in a recreated topic of the same name. */
-const boundTopics = (plan: Plan): string[] => [
+const boundTopics = (plan: TopologyPlan): string[] => [
   ...inputTopicsOf(plan.graph.steps),
   ...plan.describe().internalTopics,
 ];
 
 async function problemsOf(
-  plan: Plan,
+  plan: TopologyPlan,
   stored: StoredTopology,
   existing: ReadonlyMap<string, ListedTopic>,
   relevo: Relevo,
@@ -180,8 +184,8 @@ async function problemsOf(
   const next = plan.describe();
   // Skip the compatibility check when rolling back to a topology that has run before.
   const isKnown = knownVersion(stored, next) !== undefined;
-  const problems = isKnown ? [] : conflicts(stored, next, plan.graph.settings.retired);
-  problems.push(...storeCrossings(stored, next));
+  const problems = isKnown ? [] : topologyConflicts(stored, next, plan.graph.settings.retired);
+  problems.push(...unsafeStoreChanges(stored, next));
   // If internal topics are missing, list again: another instance may have just created them.
   const present = stored.internalTopics.every((topic) => existing.has(topic))
     ? existing
@@ -192,7 +196,7 @@ async function problemsOf(
       .filter((topic) => present.has(topic))
       .map((topic) => relevo.admin.describeTopic(topic)),
   );
-  problems.push(...historyProblems(plan.graph, stored, described, boundTopics(plan)));
+  problems.push(...topicHistoryProblems(plan.graph, stored, described, boundTopics(plan)));
   for (const topic of stored.internalTopics) {
     if (plan.topics.has(topic) && !present.has(topic))
       problems.push(`its topic "${topic}" was deleted, or a mirror or restore has left it out`);
@@ -219,7 +223,15 @@ async function unreadProblems(
       retired.includes(name) || retired.includes(name.replace(/-(left|right)$/, ''));
     if (isRetired) continue;
     const ends = await relevo.admin.listOffsets({ topic });
-    if (!(await hasUnreadEvents(relevo, await groupOf(relevo.admin, id), topic, ends))) continue;
+    if (
+      !(await hasUnreadEvents(
+        relevo,
+        await describeApplicationGroup(relevo.admin, id),
+        topic,
+        ends,
+      ))
+    )
+      continue;
     problems.push(
       `"${topic}" is not read any more, but has records: run the old topology until it has no lag, or give them up with retired: ['${name}']`,
     );

@@ -9,11 +9,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { NO_TIME } from '../operators/operator.ts';
 import { RepartitionInput } from '../task/repartition-input.ts';
 import type { Task } from '../task/task.ts';
-import type { UpkeepDeps } from './upkeep.ts';
+import type { MaintenanceDeps } from './upkeep.ts';
 
 const POLL_MS = 20;
 
-interface DrainDeps extends UpkeepDeps {
+interface DrainDeps extends MaintenanceDeps {
   /** Resolves when a commit that began after the call has ended. */
   commit(): Promise<void>;
 }
@@ -52,4 +52,4 @@ export async function drainRepartitionTopics(deps: DrainDeps): Promise<void> {
 }
 
 const isIdle = ({ isWaiting, state }: Task): boolean =>
-  !isWaiting && !state.isDraining && state.stepsBehind === 0;
+  !isWaiting && !state.isDraining && state.stepsWithDueTimers === 0;

@@ -1,7 +1,7 @@
 /** Fills a global table from all partitions of its topic, outside of the group, and keeps it current. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Consumer, Relevo } from '@relevo/client';
-import { untilAvailable } from '@relevo/client/internal';
+import { retryUntilAvailable } from '@relevo/client/internal';
 import type { PendingCalls } from '@relevo/client/internal';
 import type { StreamsMetrics } from '../metrics.ts';
 import { GlobalStore } from '../state/global-store.ts';
@@ -18,7 +18,7 @@ const BUFFER_BYTES = 4 * 1024 * 1024;
 const POLL_MS = 10;
 const SLOW_LOAD_MS = 10_000;
 
-export class GlobalReader {
+export class GlobalTableReader {
   readonly store: GlobalStore;
   readonly #deps: ReaderDeps;
   readonly #consumer: Consumer;
@@ -52,7 +52,7 @@ export class GlobalReader {
     const { relevo, signal } = this.#deps;
     const { topic, name: step } = this.store.source;
     const startedMs = Date.now();
-    const ends = await untilAvailable(relevo, { signal }, async () => {
+    const ends = await retryUntilAvailable(relevo, { signal }, async () => {
       await this.#consumer.start();
       return relevo.admin.listOffsets({ topic, signal });
     });

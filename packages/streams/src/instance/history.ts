@@ -5,14 +5,14 @@
  */
 import type { Admin, DescribedTopic } from '@relevo/client';
 import type { StoredTopology } from '@relevo/domain/stream-topology';
-import { forksSince, idsOf } from '@relevo/domain/timeline';
+import { forksSince, timelineIdsOf } from '@relevo/domain/timeline';
 import { inputTopicsOf } from '../topology/graph.ts';
 import type { Graph } from '../topology/graph.ts';
-import type { Plan } from '../topology/plan.ts';
-import { groupOf } from './unread-events.ts';
+import type { TopologyPlan } from '../topology/plan.ts';
+import { describeApplicationGroup } from './unread-events.ts';
 
 /** Returns error messages if the application's topics were recreated, or failed over or restored inconsistently. */
-export function historyProblems(
+export function topicHistoryProblems(
   { topologyTopic, settings }: Graph,
   { topicIds = [], timelines = [], internalTopics }: StoredTopology,
   described: readonly DescribedTopic[],
@@ -44,14 +44,17 @@ export function historyProblems(
 }
 
 /** Returns an error message if the application's offsets were mirrored or restored without its internal topics. */
-export async function leftBehindProblems(plan: Plan, admin: Admin): Promise<string[]> {
+export async function missingInternalTopicProblems(
+  plan: TopologyPlan,
+  admin: Admin,
+): Promise<string[]> {
   const { id, internalTopics } = plan.describe();
   if (internalTopics.length === 0) return [];
   const inputs = await Promise.all(
     [...inputTopicsOf(plan.graph.steps)].map((topic) => admin.describeTopic(topic)),
   );
-  if (inputs.every((input) => idsOf(input).length === 1)) return [];
-  const group = await groupOf(admin, id);
+  if (inputs.every((input) => timelineIdsOf(input).length === 1)) return [];
+  const group = await describeApplicationGroup(admin, id);
   // Offsets without our JSON metadata were set by a tool or Kafka Streams, so no state is missing.
   if (!group.partitions.some(({ metadata }) => metadata?.startsWith('{'))) return [];
   // Look for the topology topic again, because another instance may just have created it.

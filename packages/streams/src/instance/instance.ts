@@ -8,16 +8,16 @@ import { partitionName } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
 import type { Gap, Relevo, RelevoError } from '@relevo/client';
 import {
-  ErrorStacks,
+  StackDeduplicator,
   CommitWait,
   PendingCalls,
-  callError,
+  toRelevoError,
   deferred,
   memberFactoryOf,
-  portsOf,
-  untilAvailable,
+  clientPortsOf,
+  retryUntilAvailable,
 } from '@relevo/client/internal';
-import type { Activity, Registry, TransactionalMember } from '@relevo/client/internal';
+import type { Activity, SchemaRegistryClient, TransactionalMember } from '@relevo/client/internal';
 import { addressOf, memberName } from '@relevo/domain/stream-topology';
 import type { KeyLocation } from '../api.ts';
 import { Counters, addCounters } from '../metrics.ts';
@@ -25,22 +25,22 @@ import type { StreamsMetrics } from '../metrics.ts';
 import type { StoreHost } from '../queries.ts';
 import type { GlobalStore } from '../state/global-store.ts';
 import type { LocalStore, Storage } from '../state/local-store.ts';
-import { DEFAULT_LIMITS } from '../task/task-state.ts';
+import { DEFAULT_TOPIC_LIMITS } from '../task/task-state.ts';
 import type { TaskHost, TopicLimits } from '../task/task-state.ts';
-import { mistake } from '../topology/graph.ts';
-import type { Plan, Stage } from '../topology/plan.ts';
+import { topologyError } from '../topology/graph.ts';
+import type { TopologyPlan, SubTopology } from '../topology/plan.ts';
 import { AssignedTask } from './assigned-task.ts';
-import { Continuity } from './continuity.ts';
-import { reportRefusal, takeOver } from './deployment.ts';
+import { InputContinuityCheck } from './continuity.ts';
+import { reportRefusedDeployment, activateTopology } from './deployment.ts';
 import type { Deployment } from './deployment.ts';
 import { drainRepartitionTopics } from './drain.ts';
-import { GlobalReader } from './global-reader.ts';
-import { Restorer } from './restorer.ts';
+import { GlobalTableReader } from './global-reader.ts';
+import { StoreRestorer } from './restorer.ts';
 import { revisionOf } from './revisions.ts';
-import { StandstillWatch } from './standstill.ts';
-import { SupersessionWatch } from './supersession.ts';
-import { purgeRepartitionTopics, watchQuietPartitions } from './upkeep.ts';
-import type { UpkeepDeps } from './upkeep.ts';
+import { StallWatch } from './standstill.ts';
+import { NewerVersionWatch } from './supersession.ts';
+import { purgeRepartitionTopics, watchIdlePartitions } from './upkeep.ts';
+import type { MaintenanceDeps } from './upkeep.ts';
 
 /** How long tasks run before they yield the event loop to heartbeats and commits. */
 const TURN_MS = 10;
@@ -51,20 +51,20 @@ const POLL_MS = 100;
 const WARN_INTERVAL_MS = 60_000;
 const FAILED_COMMIT_PAUSE_MS = 100;
 
-export class Instance implements TaskHost, StoreHost {
-  readonly plan: Plan;
+export class StreamsInstance implements TaskHost, StoreHost {
+  readonly plan: TopologyPlan;
   readonly isRealTime = true;
   readonly #relevo: Relevo;
   readonly #deployment: Deployment;
   readonly #clock: Clock;
   readonly #commitWait: CommitWait;
   readonly #member: TransactionalMember;
-  readonly #continuity: Continuity;
-  readonly #restorer: Restorer;
-  readonly #globals: readonly GlobalReader[];
+  readonly #continuity: InputContinuityCheck;
+  readonly #restorer: StoreRestorer;
+  readonly #globals: readonly GlobalTableReader[];
   /** The batches that are being applied to global tables. */
   readonly #globalCalls: PendingCalls;
-  readonly #stacks = new ErrorStacks();
+  readonly #stacks = new StackDeduplicator();
   readonly #counters = new Counters();
   /** The assigned tasks, in the order in which they will run next. */
   readonly #assigned = new Set<AssignedTask>();
@@ -76,9 +76,9 @@ export class Instance implements TaskHost, StoreHost {
   #committing: Promise<void> = Promise.resolve();
   /** Resolves when no task that has ended writes to a local store any more. */
   #endedSettled: Promise<void> = Promise.resolve();
-  #standstill: StandstillWatch | undefined;
-  #supersession: SupersessionWatch | undefined;
-  #takeOversRunning = 0;
+  #standstill: StallWatch | undefined;
+  #supersession: NewerVersionWatch | undefined;
+  #activationsRunning = 0;
   #isAwake = false;
   #hasJoined = false;
   #failure: RelevoError | undefined;
@@ -89,11 +89,11 @@ export class Instance implements TaskHost, StoreHost {
     this.plan = plan;
     this.#relevo = relevo;
     this.#deployment = deployment;
-    this.#clock = portsOf(relevo).clock;
+    this.#clock = clientPortsOf(relevo).clock;
     this.#commitWait = new CommitWait(this.#clock);
     this.#globalCalls = new PendingCalls(this.#clock);
-    this.#continuity = new Continuity(relevo, deployment);
-    this.#restorer = new Restorer(relevo, deployment, storage, this.#counters);
+    this.#continuity = new InputContinuityCheck(relevo, deployment);
+    this.#restorer = new StoreRestorer(relevo, deployment, storage, this.#counters);
     const sources = plan.stages.flatMap((stage) => stage.sources);
     this.#member = memberFactoryOf(relevo)({
       group: id,
@@ -109,7 +109,7 @@ export class Instance implements TaskHost, StoreHost {
       activity: () => this.#activity(),
       onGap: (gap) => this.#onGap(gap),
       onAssigned: () => {
-        void this.#takeOver();
+        void this.#activateTopology();
         this.#openTasks();
       },
       beforeClose: (signal) => this.#drain(signal),
@@ -124,7 +124,7 @@ export class Instance implements TaskHost, StoreHost {
     });
     this.#globals = plan.graph.globalTables.map(
       (source) =>
-        new GlobalReader(source, {
+        new GlobalTableReader(source, {
           relevo,
           registry: this.registry,
           settings: plan.graph.settings,
@@ -145,11 +145,11 @@ export class Instance implements TaskHost, StoreHost {
       () => (this.#hasJoined = true),
       () => undefined,
     );
-    const deps = this.#upkeepDeps(signal);
-    watchQuietPartitions(deps);
+    const deps = this.#maintenanceDeps(signal);
+    watchIdlePartitions(deps);
     purgeRepartitionTopics(deps);
-    this.#supersession = new SupersessionWatch(deps);
-    this.#standstill = new StandstillWatch({
+    this.#supersession = new NewerVersionWatch(deps);
+    this.#standstill = new StallWatch({
       ...deps,
       assigned: this.#assigned,
       warn: (event, fields) => this.warn(event, fields),
@@ -207,7 +207,7 @@ export class Instance implements TaskHost, StoreHost {
     );
   }
 
-  #upkeepDeps(signal: AbortSignal): UpkeepDeps {
+  #maintenanceDeps(signal: AbortSignal): MaintenanceDeps {
     return {
       plan: this.plan,
       admin: this.#relevo.admin,
@@ -222,7 +222,7 @@ export class Instance implements TaskHost, StoreHost {
     const tasks = [...this.#assigned];
     const problems = this.#supersession?.problems ?? [];
     let activity = this.#globalCalls.addTo({ state: 'idle', problems });
-    for (const task of tasks) activity = task.addTo(activity, nowMs, this.#restorer.movedMs);
+    for (const task of tasks) activity = task.addTo(activity, nowMs, this.#restorer.lastProgressMs);
     const inProgress = tasks.flatMap((task) => task.uncommitted());
     return this.#commitWait.addTo({ ...activity, inProgress });
   }
@@ -233,7 +233,7 @@ export class Instance implements TaskHost, StoreHost {
     return this.#member.tracing;
   }
 
-  get registry(): Registry {
+  get registry(): SchemaRegistryClient {
     return this.#member.registry;
   }
 
@@ -252,35 +252,35 @@ export class Instance implements TaskHost, StoreHost {
   }
 
   limitsOf(topic: string): TopicLimits {
-    return this.#deployment.topics.get(topic) ?? DEFAULT_LIMITS;
+    return this.#deployment.topics.get(topic) ?? DEFAULT_TOPIC_LIMITS;
   }
 
   wake(): void {
     if (this.#isAwake) return;
     this.#isAwake = true;
-    setImmediate(() => this.#work());
+    setImmediate(() => this.#workLoop());
   }
 
   warn(event: string, fields: { readonly step: string }, error?: unknown): void {
     const name = event + fields.step;
-    const stack = this.#stacks.firstOf(error);
+    const stack = this.#stacks.stackIfNew(error);
     if (!stack && Date.now() - (this.#warnedMs.get(name) ?? 0) < WARN_INTERVAL_MS) return;
     this.#warnedMs.set(name, Date.now());
     this.#member.logger.warn(event, { ...fields, ...stack });
   }
 
-  partitionsOf(stage: Stage): readonly number[] {
+  partitionsOf(stage: SubTopology): readonly number[] {
     return [...this.#assigned]
       .flatMap((each) => (each.stage === stage ? each.partition : []))
       .sort((a, b) => a - b);
   }
 
-  currentStore(stage: Stage, changelog: string, partition: number): LocalStore | undefined {
+  currentStore(stage: SubTopology, changelog: string, partition: number): LocalStore | undefined {
     const isCurrent = this.#member.mayRead() && this.#find(stage, partition)?.task !== undefined;
     return isCurrent ? this.#restorer.localStore(changelog, partition) : undefined;
   }
 
-  async locate(stage: Stage, partition: number): Promise<KeyLocation> {
+  async locate(stage: SubTopology, partition: number): Promise<KeyLocation> {
     const { id, address } = this.plan.graph.settings;
     if (this.#find(stage, partition))
       return { partition, isLocal: true, address: address || undefined };
@@ -297,7 +297,7 @@ export class Instance implements TaskHost, StoreHost {
 
   // ---------------------------------------------------------------------------------- work and commits
 
-  #work(): void {
+  #workLoop(): void {
     this.#isAwake = false;
     if (!this.#member.mayRead() || this.#member.isCommitUrgent) return;
     const endMs = performance.now() + TURN_MS;
@@ -325,7 +325,7 @@ export class Instance implements TaskHost, StoreHost {
       await nextTurn();
       await this.#committing;
     };
-    return drainRepartitionTopics({ ...this.#upkeepDeps(signal), commit });
+    return drainRepartitionTopics({ ...this.#maintenanceDeps(signal), commit });
   }
 
   async #commit(): Promise<void> {
@@ -378,18 +378,18 @@ export class Instance implements TaskHost, StoreHost {
     if (this.#failure === undefined) await this.#member.start();
   }
 
-  async #takeOver(): Promise<void> {
+  async #activateTopology(): Promise<void> {
     const { signal } = this.#closed;
-    this.#takeOversRunning++;
+    this.#activationsRunning++;
     try {
-      await untilAvailable(this.#relevo, { signal }, () =>
-        takeOver(this.#deployment, this.#relevo, this.#member.id),
+      await retryUntilAvailable(this.#relevo, { signal }, () =>
+        activateTopology(this.#deployment, this.#relevo, this.#member.id),
       );
     } catch (error) {
       // Ignore the error if the instance has no partitions any more, as when it is closing.
       if (this.#member.assignment().length > 0) this.#fail(error);
     } finally {
-      this.#takeOversRunning--;
+      this.#activationsRunning--;
     }
   }
 
@@ -408,7 +408,7 @@ export class Instance implements TaskHost, StoreHost {
     // Fail only if we still own the partition. If this process was paused, a new owner may have
     // processed the missing records before they were deleted.
     if (this.#member.mayRead() || this.#member.topicIdOf(gap) !== undefined)
-      this.#fail(mistake(problem));
+      this.#fail(topologyError(problem));
   }
 
   /** Starts a task for each partition number that this instance owns in all input topics of a sub-topology. */
@@ -420,7 +420,7 @@ export class Instance implements TaskHost, StoreHost {
       continuity: this.#continuity,
       restorer: this.#restorer,
       host: this,
-      hasTakenOver: () => this.#takeOversRunning === 0,
+      hasTakenOver: () => this.#activationsRunning === 0,
     };
     const owned = this.#member.assignment();
     for (const stage of this.plan.stages) {
@@ -433,7 +433,7 @@ export class Instance implements TaskHost, StoreHost {
           (stage.changelogs.length > 0 || stage.sources.length > 1)
         ) {
           return this.#fail(
-            mistake(
+            topologyError(
               `partitions were added to "${topic}", so its keys have moved; read it with { repartition: true }`,
             ),
           );
@@ -475,15 +475,15 @@ export class Instance implements TaskHost, StoreHost {
     this.#openTasks();
   }
 
-  #find(stage: Stage, partition: number): AssignedTask | undefined {
+  #find(stage: SubTopology, partition: number): AssignedTask | undefined {
     return [...this.#assigned].find((each) => each.stage === stage && each.partition === partition);
   }
 
   #fail(error: unknown): void {
     if (this.#failure === undefined) {
-      this.#failure = callError('the application failed', error);
+      this.#failure = toRelevoError('the application failed', error);
       if (this.#failure.code === 'INVALID_ARGUMENT')
-        reportRefusal(this.#failure, this.plan.graph.settings.id, this.#relevo);
+        reportRefusedDeployment(this.#failure, this.plan.graph.settings.id, this.#relevo);
     }
     void this.#member.close(this.#failure);
     this.#end([...this.#assigned]);

@@ -6,10 +6,10 @@ import { assert } from '@relevo/base/assert';
 import { Semaphore } from '@relevo/base/semaphore';
 import { RelevoError, serializers } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
-import { portsOf } from '@relevo/client/internal';
+import { clientPortsOf } from '@relevo/client/internal';
 import type { Counters } from '../metrics.ts';
 import type { Change, ChangelogPosition, LocalStore, Storage } from '../state/local-store.ts';
-import { mistake } from '../topology/graph.ts';
+import { topologyError } from '../topology/graph.ts';
 import type { Deployment } from './deployment.ts';
 import type { DeployedTopic } from './topic-settings.ts';
 
@@ -26,9 +26,9 @@ interface Restore {
   position: ChangelogPosition;
 }
 
-export class Restorer {
+export class StoreRestorer {
   /** When any store last got records, in monotonic ms. */
-  movedMs: number = -Infinity;
+  lastProgressMs: number = -Infinity;
   readonly #relevo: Relevo;
   readonly #topics: Deployment['topics'];
   readonly #storage: Storage;
@@ -84,7 +84,7 @@ export class Restorer {
       await store.write(rest, { offset: until, currentMs: startedMs });
     } catch (error) {
       if (!(error instanceof RelevoError) || error.code !== 'OFFSET_OUT_OF_RANGE') throw error;
-      throw mistake(
+      throw topologyError(
         `records of ${topic}-${partition} were deleted, so the store cannot be restored; give it a new name, or compute everything anew with relevo streams reset`,
       );
     } finally {
@@ -112,7 +112,7 @@ export class Restorer {
     let bytes = 0;
     for await (const records of consumer.batches()) {
       this.#counters.recordsRestored += records.length;
-      this.movedMs = portsOf(this.#relevo).clock.monotonicMs();
+      this.lastProgressMs = clientPortsOf(this.#relevo).clock.monotonicMs();
       for (const { key, value, offset: at } of records) {
         changes.push({ key: key ?? '', value });
         bytes += CHANGE_BYTES + (key?.length ?? 0) + (value?.length ?? 0);

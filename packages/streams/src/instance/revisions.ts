@@ -11,11 +11,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Relevo } from '@relevo/client';
 import { revisionIdOf } from '@relevo/domain/stream-topology';
 import type { Revision, StoredTopology } from '@relevo/domain/stream-topology';
-import { crossings } from '../topology/crossings.ts';
-import type { Crossing } from '../topology/crossings.ts';
-import { mistake } from '../topology/graph.ts';
-import { groupOf, hasUnreadEvents } from './unread-events.ts';
-import type { Ends, GroupState } from './unread-events.ts';
+import { unsafeRepartitions } from '../topology/crossings.ts';
+import type { UnsafeRepartition } from '../topology/crossings.ts';
+import { topologyError } from '../topology/graph.ts';
+import { describeApplicationGroup, hasUnreadEvents } from './unread-events.ts';
+import type { EndOffsets, GroupState } from './unread-events.ts';
 
 const REVISIONS_MAX = 10;
 /** The older revisions are forgotten if their JSON is longer than this, so that the topology fits in a record. */
@@ -24,7 +24,7 @@ const REVISIONS_LENGTH_MAX = 400_000;
 const WAIT_FOR_INSTANCES_MS = 5_000;
 const POLL_MS = 200;
 
-type Crossed = Crossing & { readonly revision: Revision };
+type Crossed = UnsafeRepartition & { readonly revision: Revision };
 
 export const revisionOf = ({ steps }: StoredTopology): Revision => ({
   id: createHash('sha256').update(JSON.stringify(steps)).digest('hex').slice(0, 8),
@@ -48,7 +48,7 @@ export async function admitRevision(
   const { revisions = [{ id: '', steps: stored.steps, drained: [] }] } = stored;
   const others = revisions.filter(({ id }) => id !== own.id);
   const crossed = others.flatMap((revision) =>
-    crossings(revision.steps, own.steps).map((crossing) => ({ ...crossing, revision })),
+    unsafeRepartitions(revision.steps, own.steps).map((crossing) => ({ ...crossing, revision })),
   );
   if (crossed.length > 0) await untilApart(next.id, crossed, relevo, memberId);
   const marked = others.map((revision) => {
@@ -76,11 +76,11 @@ async function untilApart(
   memberId: string | undefined,
 ): Promise<void> {
   const refusal = ({ what }: Crossed, why: string): Error =>
-    mistake(
+    topologyError(
       `the topology of "${id}" cannot start yet: ${what}, so records would pass some steps of the old topology and some of the new one; ${why}`,
     );
   // The ends are listed once, when the old instances are gone. Later events are of other revisions.
-  const ends = new Map<string, Ends>();
+  const ends = new Map<string, EndOffsets>();
   const firstUnread = async (group: GroupState): Promise<Crossed | undefined> => {
     for (const each of crossed.filter(({ revision, topic }) => !revision.drained.includes(topic))) {
       const { topic } = each;
@@ -91,7 +91,7 @@ async function untilApart(
     return undefined;
   };
   for (let waitedMs = 0; ; waitedMs += POLL_MS) {
-    const group = await groupOf(relevo.admin, id);
+    const group = await describeApplicationGroup(relevo.admin, id);
     const isLastTry = waitedMs >= WAIT_FOR_INSTANCES_MS;
     const rivals = rivalsOf(group, memberId).flatMap((member) => {
       const crossing = crossed.find(

@@ -1,21 +1,21 @@
 /** Logs warnings when an instance stops committing, or when its event time stops advancing. */
 import { partitionName } from '@relevo/base/ids';
-import { partitionTimes } from '@relevo/domain/stream-times';
+import { partitionEventTimes } from '@relevo/domain/stream-times';
 import type { StoredStore } from '@relevo/domain/stream-topology';
 import type { StreamsMetrics } from '../metrics.ts';
 import type { TaskHost } from '../task/task-state.ts';
 import type { AssignedTask } from './assigned-task.ts';
-import { repeat } from './upkeep.ts';
-import type { UpkeepDeps } from './upkeep.ts';
+import { runPeriodically } from './upkeep.ts';
+import type { MaintenanceDeps } from './upkeep.ts';
 
 const INTERVAL_MS = 1_000;
 const WARN_AFTER_MS = 5_000;
 
-interface StandstillDeps extends UpkeepDeps, Pick<TaskHost, 'warn'> {
+interface StandstillDeps extends MaintenanceDeps, Pick<TaskHost, 'warn'> {
   readonly assigned: ReadonlySet<AssignedTask>;
 }
 
-export class StandstillWatch {
+export class StallWatch {
   times: StreamsMetrics['times'] = [];
   readonly #deps: StandstillDeps;
   readonly #stores: readonly StoredStore[];
@@ -24,9 +24,13 @@ export class StandstillWatch {
   constructor(deps: StandstillDeps) {
     this.#deps = deps;
     this.#stores = deps.plan.describe().stores;
-    void repeat(deps, INTERVAL_MS, 'could not measure the lag', () => this.#checkCommits());
+    void runPeriodically(deps, INTERVAL_MS, 'could not measure the lag', () =>
+      this.#checkCommits(),
+    );
     if (deps.plan.timePeers.size > 0)
-      void repeat(deps, INTERVAL_MS, 'could not read the event times', () => this.#checkTimes());
+      void runPeriodically(deps, INTERVAL_MS, 'could not read the event times', () =>
+        this.#checkTimes(),
+      );
   }
 
   async #checkCommits(): Promise<void> {
@@ -51,7 +55,7 @@ export class StandstillWatch {
 
   async #checkTimes(): Promise<void> {
     const { member, plan, warn } = this.#deps;
-    const all = partitionTimes(this.#stores, await member.groupOffsets());
+    const all = partitionEventTimes(this.#stores, await member.groupOffsets());
     const passedMs = Date.now() - this.#timesReadMs;
     this.#timesReadMs += passedMs;
     const before = new Map(this.times.map((at) => [partitionName(at.topic, at.partition), at]));

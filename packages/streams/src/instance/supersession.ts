@@ -4,20 +4,22 @@
  */
 import type { HealthProblem } from '@relevo/client';
 import { topologyEpochOf } from '@relevo/domain/stream-topology';
-import { repeat } from './upkeep.ts';
-import type { UpkeepDeps } from './upkeep.ts';
+import { runPeriodically } from './upkeep.ts';
+import type { MaintenanceDeps } from './upkeep.ts';
 
 const INTERVAL_MS = 1_000;
 
-export class SupersessionWatch {
+export class NewerVersionWatch {
   problems: readonly HealthProblem[] = [];
-  readonly #deps: UpkeepDeps;
+  readonly #deps: MaintenanceDeps;
   /** The member epoch at the last answer. The group has the same members until it changes. */
   #checkedEpoch = 0;
 
-  constructor(deps: UpkeepDeps) {
+  constructor(deps: MaintenanceDeps) {
     this.#deps = deps;
-    void repeat(deps, INTERVAL_MS, 'could not look for a newer topology', () => this.#check());
+    void runPeriodically(deps, INTERVAL_MS, 'could not look for a newer topology', () =>
+      this.#check(),
+    );
   }
 
   async #check(): Promise<void> {

@@ -1,10 +1,10 @@
 /** Chooses the settings of the topics that an application creates, and checks the settings of existing topics. */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import type { DescribedTopic, TopicConfig } from '@relevo/client';
-import { DEFAULT_LIMITS } from '../task/task-state.ts';
+import { DEFAULT_TOPIC_LIMITS } from '../task/task-state.ts';
 import type { TopicLimits } from '../task/task-state.ts';
 import { inputTopicsOf, upstreamOf } from '../topology/graph.ts';
-import type { Plan } from '../topology/plan.ts';
+import type { TopologyPlan } from '../topology/plan.ts';
 
 export interface DeployedTopic extends TopicLimits {
   readonly topicId: string;
@@ -38,7 +38,8 @@ const CONFIGS = {
   stream: {},
 } satisfies Record<string, TopicConfig>;
 
-export const configOf = (plan: Plan, topic: string): TopicConfig => CONFIGS[contentOf(plan, topic)];
+export const topicConfigOf = (plan: TopologyPlan, topic: string): TopicConfig =>
+  CONFIGS[contentOf(plan, topic)];
 
 export function deployedTopic({
   topicId,
@@ -57,18 +58,25 @@ export function deployedTopic({
     timelineId: timeline.id,
     id: timeline.id.slice(-10),
     partitions: partitions.length,
-    bytesMax: Math.min(limit('max.message.bytes', DEFAULT_LIMITS.bytesMax), BATCH_BYTES_MAX),
+    bytesMax: Math.min(limit('max.message.bytes', DEFAULT_TOPIC_LIMITS.bytesMax), BATCH_BYTES_MAX),
     needsKey: policy.includes('compact'),
     tombstoneRetentionMs: limit('delete.retention.ms', 86_400_000),
     expires: deletes && Math.min(limit('retention.ms'), limit('retention.bytes')) < Infinity,
     keepsTimestamps,
     retentionMs: deletes && keepsTimestamps ? limit('retention.ms') : Infinity,
     ageMaxMs: keepsTimestamps ? limit('message.timestamp.before.max.ms') : Infinity,
-    aheadMaxMs: Math.min(DEFAULT_LIMITS.aheadMaxMs, limit('message.timestamp.after.max.ms') / 2),
+    aheadMaxMs: Math.min(
+      DEFAULT_TOPIC_LIMITS.aheadMaxMs,
+      limit('message.timestamp.after.max.ms') / 2,
+    ),
   };
 }
 
-export function topicProblem(plan: Plan, topic: string, found: DeployedTopic): string | undefined {
+export function topicProblem(
+  plan: TopologyPlan,
+  topic: string,
+  found: DeployedTopic,
+): string | undefined {
   const content = contentOf(plan, topic);
   const planned = plan.topics.get(topic);
   if (planned && planned.role !== 'output' && found.partitions !== planned.partitions)
@@ -81,7 +89,11 @@ export function topicProblem(plan: Plan, topic: string, found: DeployedTopic): s
 }
 
 /** Yields warnings about topic settings that can lose data, such as retention on a table's topic. */
-export function* topicWarnings(plan: Plan, topic: string, found: DeployedTopic): Generator<string> {
+export function* topicWarnings(
+  plan: TopologyPlan,
+  topic: string,
+  found: DeployedTopic,
+): Generator<string> {
   const content = contentOf(plan, topic);
   const { expires, needsKey: isCompacted, keepsTimestamps } = found;
   // Find the first state store on each path from this topic through the topology.
@@ -114,7 +126,7 @@ export function* topicWarnings(plan: Plan, topic: string, found: DeployedTopic):
 const advice = (topic: string, why: string, setting: string): string =>
   `"${topic}" ${why}: relevo topic alter ${topic} --config ${setting}`;
 
-function contentOf({ graph, topics }: Plan, topic: string): keyof typeof CONFIGS {
+function contentOf({ graph, topics }: TopologyPlan, topic: string): keyof typeof CONFIGS {
   if (topic === graph.topologyTopic || topic === graph.inputsTopic) return 'bookkeeping';
   const role = topics.get(topic)?.role;
   if (role !== 'output') return role ?? 'stream';

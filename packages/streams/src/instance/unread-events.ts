@@ -1,16 +1,16 @@
 /** Looks for events that wait in an application's repartition topics. */
 import { RelevoError } from '@relevo/client';
 import type { Admin, Relevo } from '@relevo/client';
-import { decodeMessage } from '../task/repartition-format.ts';
+import { decodeRepartitionMessage } from '../task/repartition-format.ts';
 
 export type GroupState = Pick<
   Awaited<ReturnType<Admin['describeGroup']>>,
   'members' | 'partitions'
 >;
-export type Ends = Awaited<ReturnType<Admin['listOffsets']>>;
+export type EndOffsets = Awaited<ReturnType<Admin['listOffsets']>>;
 
 /** Describes the group of an application. It is empty if no instance has joined it yet. */
-export const groupOf = (admin: Admin, id: string): Promise<GroupState> =>
+export const describeApplicationGroup = (admin: Admin, id: string): Promise<GroupState> =>
   admin.describeGroup(id).catch((error: unknown) => {
     if (!(error instanceof RelevoError) || error.code !== 'GROUP_ID_NOT_FOUND') throw error;
     return { members: [], partitions: [] };
@@ -21,7 +21,7 @@ export async function hasUnreadEvents(
   relevo: Relevo,
   group: GroupState,
   topic: string,
-  ends: Ends,
+  ends: EndOffsets,
 ): Promise<boolean> {
   const partitions = ends.flatMap(({ partition, offset: until }) => {
     const { offset = 0 } =
@@ -30,6 +30,6 @@ export async function hasUnreadEvents(
   });
   if (partitions.length === 0) return false;
   for await (const { value } of relevo.consumer({ partitions }))
-    if (decodeMessage(String(value))?.kind !== 'announcement') return true;
+    if (decodeRepartitionMessage(String(value))?.kind !== 'announcement') return true;
   return false;
 }

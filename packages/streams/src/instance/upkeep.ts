@@ -3,13 +3,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { messageOf } from '@relevo/base/errors';
 import type { Admin } from '@relevo/client';
 import type { TransactionalMember } from '@relevo/client/internal';
-import { peersDelayMs, quietInputs } from '../task/quiet.ts';
+import { peersDelayMs, idleInputs } from '../task/quiet.ts';
 import type { CommittedMetadata } from '../task/quiet.ts';
 import type { Task } from '../task/task.ts';
-import type { Plan } from '../topology/plan.ts';
+import type { TopologyPlan } from '../topology/plan.ts';
 
-export interface UpkeepDeps {
-  readonly plan: Plan;
+export interface MaintenanceDeps {
+  readonly plan: TopologyPlan;
   readonly admin: Admin;
   readonly member: TransactionalMember;
   readonly signal: AbortSignal;
@@ -27,20 +27,20 @@ const PURGE_INTERVAL_MS = 30_000;
  * no new records. That way, event time never passes an unread record. After a cluster outage, the
  * idle timeout starts over, because producers may still have buffered records.
  */
-export function watchQuietPartitions(deps: UpkeepDeps): void {
+export function watchIdlePartitions(deps: MaintenanceDeps): void {
   const { plan, admin, member, signal } = deps;
   const { idleMs } = plan.graph.settings;
   if (idleMs === Infinity || plan.timePeers.size === 0) return;
   let committed: readonly CommittedMetadata[] = [];
   let answeredMs = Date.now();
   let healthySinceMs = answeredMs;
-  void repeat(
+  void runPeriodically(
     deps,
     Math.min(QUIET_INTERVAL_MAX_MS, idleMs / 2),
     'could not look for quiet partitions',
     async () => {
       const sinceMs = Date.now() - idleMs;
-      const inputs = quietInputs(plan, deps.tasks(), sinceMs);
+      const inputs = idleInputs(plan, deps.tasks(), sinceMs);
       for (const topic of new Set(inputs.map(({ source }) => source.topic))) {
         const own = new Map(
           inputs
@@ -68,10 +68,10 @@ export function watchQuietPartitions(deps: UpkeepDeps): void {
 }
 
 /** Deletes the records of repartition topics below the committed offsets. */
-export function purgeRepartitionTopics(deps: UpkeepDeps): void {
+export function purgeRepartitionTopics(deps: MaintenanceDeps): void {
   const { plan, admin, member, signal } = deps;
   const purged = new Map<string, number>();
-  void repeat(
+  void runPeriodically(
     deps,
     PURGE_INTERVAL_MS,
     'could not delete the read records of a repartition topic',
@@ -94,8 +94,8 @@ export function purgeRepartitionTopics(deps: UpkeepDeps): void {
   );
 }
 
-export async function repeat(
-  { member, signal }: UpkeepDeps,
+export async function runPeriodically(
+  { member, signal }: MaintenanceDeps,
   intervalMs: number,
   failure: string,
   round: () => Promise<void>,

@@ -1,9 +1,9 @@
 /** Implements `count`, `reduce` and `aggregate` behind one interface, which tables, windows and sessions share. */
 import type { RecordInfo, StateSerializer } from '../api.ts';
-import { pack, unpack } from '../codec.ts';
+import { packForStore, unpackFromStore } from '../codec.ts';
 import type { Codec } from '../codec.ts';
-import { copyOf } from '../copy.ts';
-import { settled } from './operator.ts';
+import { deepCopy } from '../copy.ts';
+import { requireNonThenable } from './operator.ts';
 import type { Event } from './operator.ts';
 
 /** The functions of an aggregation. If the user gave a serializer, they take and return serialized aggregates. */
@@ -27,40 +27,41 @@ export interface AnyAggregator {
 /** How deep an aggregate is searched for NaN. The limit is needed because it may have a cycle. */
 const NAN_DEPTH_MAX = 3;
 
-export const COUNT: Aggregation = {
+export const COUNT_AGGREGATION: Aggregation = {
   label: 'count',
   add: (sum = 0) => Number(sum) + 1,
   merge: (earlier, later) => Number(earlier) + Number(later),
 };
 
-export const reducing = (reduce: Combine, codec: Codec): Aggregation => ({
+export const reduceAggregation = (reduce: Combine, codec: Codec): Aggregation => ({
   label: 'reduce',
   codec,
   add: (packed, { value }) =>
     updated(codec, packed, (sum) => (sum === undefined ? value : reduce(sum, value))),
-  merge: (earlier, later) => updated(codec, earlier, (sum) => reduce(sum, unpack(codec, later))),
+  merge: (earlier, later) =>
+    updated(codec, earlier, (sum) => reduce(sum, unpackFromStore(codec, later))),
 });
 
-export const aggregating = (aggregator: AnyAggregator, codec: Codec): Aggregation => ({
+export const customAggregation = (aggregator: AnyAggregator, codec: Codec): Aggregation => ({
   label: 'aggregate',
   codec,
   // Copy the initial value: `initial()` may return a shared object, and `add` may mutate it.
-  add: (packed = copyOf(settled(aggregator.initial())), event) =>
+  add: (packed = deepCopy(requireNonThenable(aggregator.initial())), event) =>
     updated(codec, packed, (sum) => aggregator.add(sum, event.value, event)),
   merge: (earlier, later) =>
-    updated(codec, earlier, (sum) => aggregator.merge?.(sum, unpack(codec, later))),
+    updated(codec, earlier, (sum) => aggregator.merge?.(sum, unpackFromStore(codec, later))),
 });
 
 /** Updates a stored aggregate. Throws if that introduces a NaN, which would stay in it for ever. */
 function updated(codec: Codec, packed: unknown, update: (sum: unknown) => unknown): unknown {
-  const before = unpack(codec, packed);
+  const before = unpackFromStore(codec, packed);
   const hadNaN = hasNaN(before, 0);
-  const sum = settled(update(before));
+  const sum = requireNonThenable(update(before));
   if (sum === undefined)
     throw new TypeError('the new sum is undefined; the function must return it');
   if (!hadNaN && hasNaN(sum, 0))
     throw new TypeError('the sum has become NaN; look for a field that is missing, or no number');
-  return pack(codec, sum);
+  return packForStore(codec, sum);
 }
 
 function hasNaN(value: unknown, depth: number): boolean {

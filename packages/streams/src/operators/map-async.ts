@@ -6,10 +6,10 @@ import type { RetryPolicy } from '@relevo/base/retry';
 import { Semaphore } from '@relevo/base/semaphore';
 import { deferred, errorKind, isUnrecoverable, onAbort } from '@relevo/client/internal';
 import type { AsyncCall, RecordInfo } from '../api.ts';
-import { KeptValue } from '../copy.ts';
+import { PreservedValue } from '../copy.ts';
 import { durationText } from '../durations.ts';
 import type { RunningCall } from '../task/running-calls.ts';
-import { remade, withKept } from './operator.ts';
+import { withComputedValue, withPreservedValue } from './operator.ts';
 import type { CreateOperator, Event, OperatorContext } from './operator.ts';
 import { OrderedCalls } from './ordered-calls.ts';
 
@@ -33,8 +33,8 @@ export function mapAsync(step: AsyncStep): CreateOperator {
     const calls = new OrderedCalls(context, step.concurrency * BACKLOG_FACTOR);
     const lastByKey = new Map<string | null, Promise<void>>();
 
-    const run = async (event: Event): Promise<KeptValue> => {
-      const input = new KeptValue(event.value);
+    const run = async (event: Event): Promise<PreservedValue> => {
+      const input = new PreservedValue(event.value);
       await lastByKey.get(event.key);
       return allTasks.runEagerly(() => callWithRetries(step, event, input, context));
     };
@@ -42,7 +42,7 @@ export function mapAsync(step: AsyncStep): CreateOperator {
     return {
       onEvent(event) {
         const ended: Promise<void> = calls
-          .add(event, run(event), (output) => context.emit(remade(event, output.get())))
+          .add(event, run(event), (output) => context.emit(withComputedValue(event, output.get())))
           .then(() => {
             if (lastByKey.get(event.key) === ended) lastByKey.delete(event.key);
           });
@@ -56,9 +56,9 @@ export function mapAsync(step: AsyncStep): CreateOperator {
 async function callWithRetries(
   step: AsyncStep,
   event: Event,
-  input: KeptValue,
+  input: PreservedValue,
   context: OperatorContext,
-): Promise<KeptValue> {
+): Promise<PreservedValue> {
   const { signal, calls } = context.task;
   const hasTimeout = step.timeoutMs !== undefined;
   const running: RunningCall = { call: 'mapAsync', origin: event.origin, hasTimeout };
@@ -69,7 +69,7 @@ async function callWithRetries(
         signal.throwIfAborted();
         // An attempt that has timed out may still run, and change its value.
         const value = attempt > 1 && hasTimeout ? input.copy() : input.get();
-        return await callOnce(step, withKept(event, value), attempt, signal);
+        return await callOnce(step, withPreservedValue(event, value), attempt, signal);
       } catch (error) {
         if (attempt === step.attempts || signal.aborted || isUnrecoverable(error)) throw error;
         context.warn('a call failed, trying again', messageOf(error), error);
@@ -90,9 +90,9 @@ async function callOnce(
   event: Event,
   attempt: number,
   taskEnded: AbortSignal,
-): Promise<KeptValue> {
+): Promise<PreservedValue> {
   const controller = new AbortController();
-  const outcome = deferred<KeptValue>();
+  const outcome = deferred<PreservedValue>();
   const abort = (reason: Error): void => {
     outcome.reject(reason);
     controller.abort(reason);
@@ -107,7 +107,7 @@ async function callOnce(
   try {
     const result = handler(event.value, new CallInfo(event, attempt, controller));
     Promise.resolve(result)
-      .then((value) => outcome.resolve(new KeptValue(value)))
+      .then((value) => outcome.resolve(new PreservedValue(value)))
       .catch((error: Error) => outcome.reject(error));
     return await outcome.promise;
   } finally {

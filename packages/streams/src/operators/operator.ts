@@ -1,6 +1,6 @@
 /** An operator is one step of the topology in one task. */
 import { types } from 'node:util';
-import { readingOf } from '@relevo/client/internal';
+import { parseOriginOf } from '@relevo/client/internal';
 import type { DeadLetter, PreparedRecord, Readings } from '@relevo/client/internal';
 import type { RecordInfo, Windowed } from '../api.ts';
 import type { Codec } from '../codec.ts';
@@ -144,21 +144,21 @@ export const withValue = (
   headers,
   partitionTimeMs,
   origin,
-  read: readingOf(value) ? { ...read, value: readingOf(value) } : read,
+  read: parseOriginOf(value) ? { ...read, value: parseOriginOf(value) } : read,
 });
 
-/** Returns the event with a value from a `KeptValue`, which mostly is the one that it has. */
-export const withKept = (event: Event, value: unknown): Event =>
+/** Returns the event with a value from a `PreservedValue`, which mostly is the one that it has. */
+export const withPreservedValue = (event: Event, value: unknown): Event =>
   Object.is(value, event.value) ? event : withValue(event, value);
 
 /** Copies the event with a new value, and marks that value as computed by the user's code. */
-export function remade(event: Event, value: unknown): Event {
+export function withComputedValue(event: Event, value: unknown): Event {
   const next = withValue(event, value);
   return next.read ? { ...next, read: { ...next.read, isRemade: true } } : next;
 }
 
 /** Creates an event without headers or an input record, such as the result of a window or a timer. */
-export const result = (
+export const resultEvent = (
   key: string | null,
   value: unknown,
   timestamp: number,
@@ -166,15 +166,15 @@ export const result = (
 ): Event => ({ key, value, timestamp, headers: NO_HEADERS, partitionTimeMs, origin: undefined });
 
 /** The current event time, against which this event's lateness is judged. */
-export const timeOf = (event: Event, context: OperatorContext): number =>
+export const currentEventTime = (event: Event, context: OperatorContext): number =>
   Math.max(event.partitionTimeMs, context.watermarkMs);
 
 /** Throws if a user's function returned a promise. Other thenables pass, because a later `mapAsync` may await them. */
-export const synchronous = <Result>(value: Result): Result =>
-  value instanceof Promise ? settled(value) : value;
+export const requireSynchronous = <Result>(value: Result): Result =>
+  value instanceof Promise ? requireNonThenable(value) : value;
 
 /** Throws if a result that is used at once, such as that of a test, is a promise of any library or realm. */
-export function settled<Result>(value: Result): Result {
+export function requireNonThenable<Result>(value: Result): Result {
   if (!isThenable(value)) return value;
   // Ignore a rejection, because the error below is reported instead. Calling a library's `then` could start a query.
   if (types.isPromise(value)) value.catch(() => undefined);

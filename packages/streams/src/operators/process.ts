@@ -6,14 +6,14 @@
  * time at that moment. Later windows use that time to decide whether the timer's outputs are late.
  * The watermark would not do, because it varies between runs.
  */
-import { invalid } from '@relevo/client/internal';
+import { invalidArgument } from '@relevo/client/internal';
 import type { KeyedProcessor, KeyedStep } from '../api.ts';
-import { pack, unpack } from '../codec.ts';
+import { packForStore, unpackFromStore } from '../codec.ts';
 import type { Codec } from '../codec.ts';
-import { KeptValue } from '../copy.ts';
+import { PreservedValue } from '../copy.ts';
 import { timerKey } from '../state/timers.ts';
-import { checkedTime } from '../values.ts';
-import { NO_TIME, remade, result, synchronous } from './operator.ts';
+import { checkedTimestamp } from '../values.ts';
+import { NO_TIME, withComputedValue, resultEvent, requireSynchronous } from './operator.ts';
 import type { CreateOperator, Event, RowLayout } from './operator.ts';
 
 export type AnyProcessor = KeyedProcessor<unknown, string, unknown, unknown>;
@@ -26,7 +26,7 @@ const USED_TOO_LATE =
 
 export const processLayout = (codec: Codec): RowLayout => ({ kind: 'rows', prefix: ':', codec });
 
-export const process =
+export const processOperator =
   (processor: AnyProcessor, codec: Codec): CreateOperator =>
   (context) => {
     const { store, timers, task } = context;
@@ -54,17 +54,17 @@ export const process =
         key,
         timestamp: event.timestamp,
         headers: event.headers,
-        state: unpack(codec, store.get(`:${key}`)),
+        state: unpackFromStore(codec, store.get(`:${key}`)),
         emit(value) {
-          const kept = new KeptValue(value);
-          defer(() => context.emit(remade(event, kept.get())));
+          const kept = new PreservedValue(value);
+          defer(() => context.emit(withComputedValue(event, kept.get())));
         },
         setTimer(time) {
-          const timeMs = checkedTime('a timer', time);
+          const timeMs = checkedTimestamp('a timer', time);
           if (processor.onTimer === undefined)
-            throw invalid('onTimer', 'a function if timers are set', undefined);
+            throw invalidArgument('onTimer', 'a function if timers are set', undefined);
           if (timeMs <= firingMs)
-            throw invalid('a timer', `later than the one that fires (${firingMs})`, time);
+            throw invalidArgument('a timer', `later than the one that fires (${firingMs})`, time);
           const entry = timerKey(timeMs, key);
           const isPast = task.settings.lateness === 'plain' && timeMs < event.partitionTimeMs;
           defer(() =>
@@ -75,16 +75,16 @@ export const process =
           );
         },
         clearTimer(time) {
-          const timeMs = checkedTime('a timer', time);
+          const timeMs = checkedTimestamp('a timer', time);
           const entry = timerKey(timeMs, key);
           if (timeMs <= passedMs && store.has(entry)) overdueMs = Math.min(overdueMs, timeMs);
           defer(() => store.set(entry, undefined));
         },
       };
       try {
-        synchronous(handler(step));
+        requireSynchronous(handler(step));
         if (overdueMs < Infinity) return overdueMs;
-        store.set(`:${key}`, pack(codec, step.state));
+        store.set(`:${key}`, packForStore(codec, step.state));
       } catch (error) {
         context.failed(event, error);
         return undefined;
@@ -96,7 +96,7 @@ export const process =
     };
 
     const onTimer = (timeMs: number, key: string, setAtMs: unknown): void =>
-      void call(key, result(key, null, timeMs, Number(setAtMs) || NO_TIME), timeMs, (step) =>
+      void call(key, resultEvent(key, null, timeMs, Number(setAtMs) || NO_TIME), timeMs, (step) =>
         processor.onTimer?.(step),
       );
 
@@ -106,7 +106,7 @@ export const process =
         if (!context.hasKey(event)) return;
         const isCredible = !task.isEventAhead && event.timestamp <= task.wallMs;
         const passedMs = Math.min(event.timestamp, isCredible ? Infinity : event.partitionTimeMs);
-        const kept = processor.onTimer && new KeptValue(event.value);
+        const kept = processor.onTimer && new PreservedValue(event.value);
         for (let fired = 0; ; fired++) {
           const value = fired > 0 && kept ? kept.get() : event.value;
           const overdueMs = call(

@@ -11,12 +11,18 @@
  * session that ended one gap before it.
  */
 import type { Windowed } from '../api.ts';
-import { unpack } from '../codec.ts';
+import { unpackFromStore } from '../codec.ts';
 import type { Codec } from '../codec.ts';
-import { CLOSED_PREFIX, TIMER_PREFIX, closedKey, timerKey, timerName } from '../state/timers.ts';
+import {
+  CLOSED_WINDOW_PREFIX,
+  TIMER_PREFIX,
+  closedWindowKey,
+  timerKey,
+  timerName,
+} from '../state/timers.ts';
 import type { SessionWindows } from '../windows.ts';
 import type { Aggregation } from './aggregation.ts';
-import { result, timeOf } from './operator.ts';
+import { resultEvent, currentEventTime } from './operator.ts';
 import type { CreateOperator, OperatorContext, WindowLayout } from './operator.ts';
 
 type Session = readonly [start: number, end: number, sum: unknown];
@@ -29,7 +35,7 @@ interface Closed {
   readonly previousMs: number;
 }
 
-export const sessions =
+export const sessionWindowOperator =
   (
     { gapMs, graceMs, retentionMs, isFinal }: SessionWindows,
     aggregation: Aggregation,
@@ -53,7 +59,7 @@ export const sessions =
         const isNew = until <= at;
         const start = isNew ? timestamp : Math.min(timestamp, all[at]?.[START] ?? timestamp);
         const end = isNew ? timestamp : Math.max(timestamp, all[until - 1]?.[END] ?? timestamp);
-        const closedMs = timeOf(event, context) - gapMs - graceMs;
+        const closedMs = currentEventTime(event, context) - gapMs - graceMs;
         if ((isJudgedAlone ? timestamp : end) < closedMs) return context.late(event);
         let sum = isNew ? undefined : all[at]?.[SUM];
         for (let next = at + 1; next < until; next++)
@@ -63,7 +69,8 @@ export const sessions =
         else all.splice(at, until - at, session);
         context.store.set(entry, all);
         if (isNew) context.timers.set(timerKey(end + 1, key), 0);
-        if (!isFinal) context.emit(result(key, unpacked(key, session, aggregation), end, closedMs));
+        if (!isFinal)
+          context.emit(resultEvent(key, unpacked(key, session, aggregation), end, closedMs));
       },
       onTimer(timeMs, key) {
         const entry = `:${key}`;
@@ -73,7 +80,7 @@ export const sessions =
         if (end >= timeMs) return context.timers.set(timerKey(end + 1, key), 0);
         context.store.set(entry, later.length > 0 ? later : undefined);
         if (retentionMs > 0) retain(context, key, first, retentionMs);
-        if (isFinal) context.emit(result(key, unpacked(key, first, aggregation), end));
+        if (isFinal) context.emit(resultEvent(key, unpacked(key, first, aggregation), end));
       },
       onExpired(timeMs, key) {
         if (context.store.get(`=${key}`) === timeMs) context.store.set(`=${key}`, undefined);
@@ -89,7 +96,7 @@ export const sessionsLayout = ({ gapMs }: SessionWindows, codec: Codec): WindowL
   find(read, key, { fromMs }) {
     const found = (read(`:${key}`) ?? []) as Session[];
     for (let timeMs = Number(read(`=${key}`) ?? 0); timeMs > fromMs;) {
-      const closed = read(closedKey(timeMs, key)) as Closed | undefined;
+      const closed = read(closedWindowKey(timeMs, key)) as Closed | undefined;
       if (closed === undefined) break;
       found.push(closed.session);
       timeMs = closed.previousMs;
@@ -99,12 +106,12 @@ export const sessionsLayout = ({ gapMs }: SessionWindows, codec: Codec): WindowL
   ranges: ({ fromMs }) => [
     // All open sessions (`:KEY`). The bounds are exclusive, and ':' lies between '9' and ';'.
     { after: '9', before: ';' },
-    { after: closedKey(fromMs, ''), before: closedKey(Number.MAX_SAFE_INTEGER, '') },
+    { after: closedWindowKey(fromMs, ''), before: closedWindowKey(Number.MAX_SAFE_INTEGER, '') },
   ],
   // The test driver must not compare timers, whose times depend on the order of the records.
   isIncidental: (entry) => entry.startsWith(TIMER_PREFIX),
   windowsIn: (entry, value) =>
-    entry.startsWith(CLOSED_PREFIX)
+    entry.startsWith(CLOSED_WINDOW_PREFIX)
       ? [windowed(timerName(entry), (value as Closed).session)]
       : (value as Session[]).map((session) => windowed(entry.slice(1), session)),
 });
@@ -123,7 +130,7 @@ function retain(
   // Link to the key's previous session only if it is within the retention. An expired one may or
   // may not be deleted yet, and the stored value must not depend on that.
   const previousMs = latestMs > timeMs - retentionMs ? latestMs : 0;
-  closedWindows.set(closedKey(timeMs, key), { session, previousMs } satisfies Closed);
+  closedWindows.set(closedWindowKey(timeMs, key), { session, previousMs } satisfies Closed);
   store.set(`=${key}`, timeMs);
 }
 
@@ -131,7 +138,7 @@ const unpacked = (
   key: string,
   [start, end, sum]: Session,
   { codec }: Aggregation,
-): Windowed<unknown> => windowed(key, [start, end, unpack(codec, sum)]);
+): Windowed<unknown> => windowed(key, [start, end, unpackFromStore(codec, sum)]);
 
 const windowed = (key: string, [start, end, value]: Session): Windowed<unknown> => ({
   key,

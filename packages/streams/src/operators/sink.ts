@@ -2,11 +2,11 @@
 import type { Topic } from '@relevo/client';
 import { encodeRecord, headerInputs } from '@relevo/client/internal';
 import type { RecordInfo, SinkOptions, WithoutSerializers } from '../api.ts';
-import { ownBytes } from '../copy.ts';
-import { fieldOf, outputOf } from '../output-format.ts';
-import { withKeyReading } from '../typed-topics.ts';
-import { checkedTime, isThenable } from '../values.ts';
-import { settled } from './operator.ts';
+import { copyIfBytes } from '../copy.ts';
+import { checkedSerializerOutput, serializeOutput } from '../output-format.ts';
+import { withKeyTransformNoted } from '../typed-topics.ts';
+import { checkedTimestamp, isThenable } from '../values.ts';
+import { requireNonThenable } from './operator.ts';
 import type { CreateOperator, Event, EventHandler } from './operator.ts';
 import { OrderedCalls } from './ordered-calls.ts';
 
@@ -15,18 +15,23 @@ export type TypedSinkOptions = WithoutSerializers<AnySinkOptions> & { readonly k
 
 const SERIALIZING_MAX = 64;
 
-export function sink(topic: string, options: AnySinkOptions): CreateOperator {
+export function sinkOperator(topic: string, options: AnySinkOptions): CreateOperator {
   const { key: keys, value: values } = options;
   const keyOf = ({ key }: Event): unknown =>
     key === null || keys === undefined ? key : owned(keys.serialize(key));
   const valueOf = ({ value }: Event): unknown => {
     if (value === null || value === undefined) return null;
-    return values === undefined ? outputOf(value) : owned(values.serialize(value));
+    return values === undefined ? serializeOutput(value) : owned(values.serialize(value));
   };
   return (context) => {
     const calls = new OrderedCalls(context, SERIALIZING_MAX);
     const write = (record: Omit<RecordInfo, 'key'>, key: unknown, value: unknown): void =>
-      context.task.write(topic, fieldOf(key), fieldOf(value), record);
+      context.task.write(
+        topic,
+        checkedSerializerOutput(key),
+        checkedSerializerOutput(value),
+        record,
+      );
     return {
       onEvent(event) {
         const record = recordOf(event, options);
@@ -44,7 +49,7 @@ export function sink(topic: string, options: AnySinkOptions): CreateOperator {
 }
 
 /** Writes to a topic from `defineTopic`. A failure to register its schemas fails the commit, bypassing `onError`. */
-export const typedSink =
+export const typedSinkOperator =
   (
     topic: Topic,
     options: TypedSinkOptions,
@@ -53,13 +58,13 @@ export const typedSink =
   ({ task }) => ({
     onEvent(event) {
       const { timestamp, headers } = recordOf(event, options);
-      const key = options.key ? settled(options.key(event.value, event)) : event.key;
-      const read = withKeyReading(event, key, topic, keySources);
+      const key = options.key ? requireNonThenable(options.key(event.value, event)) : event.key;
+      const read = withKeyTransformNoted(event, key, topic, keySources);
       const record = encodeRecord(topic, { key, value: event.value ?? null, headers }, read);
       task.write(
         topic.name,
-        ownBytes(record.key),
-        ownBytes(record.value),
+        copyIfBytes(record.key),
+        copyIfBytes(record.value),
         { timestamp, headers: record.headers },
         record,
       );
@@ -68,7 +73,7 @@ export const typedSink =
 
 /** Takes over what a serializer returns, now or through a promise. */
 const owned = (data: unknown): unknown =>
-  isThenable(data) ? Promise.resolve(data).then(ownBytes) : ownBytes(data);
+  isThenable(data) ? Promise.resolve(data).then(copyIfBytes) : copyIfBytes(data);
 
 function recordOf(
   event: Event,
@@ -77,12 +82,12 @@ function recordOf(
   if (headers === undefined && timestamp === undefined) return event;
   return {
     timestamp: timestamp
-      ? checkedTime('a timestamp', settled(timestamp(event.value, event)))
+      ? checkedTimestamp('a timestamp', requireNonThenable(timestamp(event.value, event)))
       : event.timestamp,
     headers: headerInputs(
       typeof headers === 'function'
-        ? settled(headers(event.value, event))
+        ? requireNonThenable(headers(event.value, event))
         : (headers ?? event.headers),
-    ).map(([name, data]) => [name, ownBytes(data)]),
+    ).map(([name, data]) => [name, copyIfBytes(data)]),
   };
 }

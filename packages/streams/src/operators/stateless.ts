@@ -1,26 +1,30 @@
-import { packEvent, readingsIn, unpack } from '../codec.ts';
+import { packEvent, storedTransformsOf, unpackFromStore } from '../codec.ts';
 import type { Codec } from '../codec.ts';
-import { derived, mapped } from '../constants.ts';
-import { KeptValue } from '../copy.ts';
+import { withDerivedValue, withMappedValue } from '../constants.ts';
+import { PreservedValue } from '../copy.ts';
 import { keyText } from '../values.ts';
-import { settled, synchronous, withValue } from './operator.ts';
+import { requireNonThenable, requireSynchronous, withValue } from './operator.ts';
 import type { CreateOperator, EventHandler } from './operator.ts';
 
-export const pass: CreateOperator = (context) => ({ onEvent: (event) => context.emit(event) });
+export const passThrough: CreateOperator = (context) => ({
+  onEvent: (event) => context.emit(event),
+});
 
 export const map =
   (handler: EventHandler): CreateOperator =>
   (context) => ({
-    onEvent: (event) => context.emit(mapped(event, (value) => synchronous(handler(value, event)))),
+    onEvent: (event) =>
+      context.emit(withMappedValue(event, (value) => requireSynchronous(handler(value, event)))),
   });
 
 export const flatMap =
   (handler: EventHandler<Iterable<unknown>>): CreateOperator =>
   (context) => ({
     onEvent(event) {
-      const resultsOf = (value: unknown): unknown[] => itemsOf(settled(handler(value, event)));
+      const resultsOf = (value: unknown): unknown[] =>
+        itemsOf(requireNonThenable(handler(value, event)));
       for (const [index, result] of resultsOf(event.value).entries())
-        context.emit(derived(event, (value) => resultsOf(value)[index], result));
+        context.emit(withDerivedValue(event, (value) => resultsOf(value)[index], result));
     },
   });
 
@@ -30,15 +34,15 @@ function itemsOf(items: Iterable<unknown>): unknown[] {
   return [...keepEach(items)].map((kept) => kept.get());
 }
 
-function* keepEach(items: Iterable<unknown>): Generator<KeptValue> {
-  for (const item of items) yield new KeptValue(item);
+function* keepEach(items: Iterable<unknown>): Generator<PreservedValue> {
+  for (const item of items) yield new PreservedValue(item);
 }
 
 export const filter =
   (test: EventHandler): CreateOperator =>
   (context) => ({
     onEvent(event) {
-      if (settled(test(event.value, event))) context.emit(event);
+      if (requireNonThenable(test(event.value, event))) context.emit(event);
     },
   });
 
@@ -48,7 +52,7 @@ export const keyBy =
     onEvent(event) {
       const { value, timestamp, headers, partitionTimeMs, origin, read } = event;
       context.emit({
-        key: keyText(settled(handler(value, event))),
+        key: keyText(requireNonThenable(handler(value, event))),
         value,
         timestamp,
         headers,
@@ -64,7 +68,7 @@ export const branch =
   (tests: readonly EventHandler[]): CreateOperator =>
   (context) => ({
     onEvent(event) {
-      const index = tests.findIndex((test) => settled(test(event.value, event)));
+      const index = tests.findIndex((test) => requireNonThenable(test(event.value, event)));
       context.emitTo(index < 0 ? tests.length : index, event);
     },
   });
@@ -73,7 +77,7 @@ export const peek =
   (handler: EventHandler): CreateOperator =>
   (context) => ({
     onEvent(event) {
-      synchronous(handler(event.value, event));
+      requireSynchronous(handler(event.value, event));
       context.emit(event);
     },
   });
@@ -93,8 +97,8 @@ export const readRepartitioned =
   (codec: Codec): CreateOperator =>
   (context) => ({
     onEvent(event) {
-      const value = unpack(codec, event.value);
-      const read = readingsIn(codec, event.value, value);
+      const value = unpackFromStore(codec, event.value);
+      const read = storedTransformsOf(codec, event.value, value);
       if (read !== undefined) context.emit({ ...event, value, read });
       else context.emit(value === event.value ? event : withValue(event, value));
     },

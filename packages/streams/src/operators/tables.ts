@@ -2,12 +2,12 @@
  * The table operators. Each emits its row changes, with null for a deletion, and supports lookups
  * by key. A filtered, mapped or joined table has no store, and computes its rows from its inputs.
  */
-import { pack, unpack } from '../codec.ts';
+import { packForStore, unpackFromStore } from '../codec.ts';
 import type { Codec } from '../codec.ts';
-import { mapped } from '../constants.ts';
+import { withMappedValue } from '../constants.ts';
 import { keyText } from '../values.ts';
 import type { Aggregation, Combine } from './aggregation.ts';
-import { result, settled, synchronous, withValue } from './operator.ts';
+import { resultEvent, requireNonThenable, requireSynchronous, withValue } from './operator.ts';
 import type { CreateOperator, EventHandler, OperatorContext, RowLayout } from './operator.ts';
 
 export type JoinKind = 'join' | 'leftJoin' | 'outerJoin';
@@ -23,17 +23,18 @@ export const tableLayout = (codec: Codec): RowLayout => ({ kind: 'rows', prefix:
 export const storedTable =
   (codec: Codec, aggregation?: Aggregation): CreateOperator =>
   (context) => ({
-    lookUp: (key) => unpack(codec, context.store.get(key)),
+    lookUp: (key) => unpackFromStore(codec, context.store.get(key)),
     onEvent(event) {
       if (!context.hasKey(event)) return;
       const { key, timestamp, partitionTimeMs } = event;
       const row =
-        (aggregation ? aggregation.add(context.store.get(key), event) : pack(codec, event.value)) ??
-        null;
+        (aggregation
+          ? aggregation.add(context.store.get(key), event)
+          : packForStore(codec, event.value)) ?? null;
       context.store.set(key, row ?? undefined);
       context.emit(
         aggregation
-          ? result(key, unpack(codec, row), timestamp, partitionTimeMs)
+          ? resultEvent(key, unpackFromStore(codec, row), timestamp, partitionTimeMs)
           : withValue(event, event.value ?? null),
       );
     },
@@ -43,12 +44,14 @@ export const mappedTable =
   (map: RowHandler): CreateOperator =>
   (context) => {
     const rowOf = (key: string, value: unknown): unknown =>
-      value === undefined ? undefined : (synchronous(map(value, { key })) ?? undefined);
+      value === undefined ? undefined : (requireSynchronous(map(value, { key })) ?? undefined);
     return {
       lookUp: (key) => unlessFailed(context, key, rowOf, key, context.lookUp(0, key)),
       onEvent(event) {
         if (context.hasKey(event))
-          context.emit(mapped(event, (value) => rowOf(event.key, value ?? undefined) ?? null));
+          context.emit(
+            withMappedValue(event, (value) => rowOf(event.key, value ?? undefined) ?? null),
+          );
       },
     };
   };
@@ -62,7 +65,7 @@ export const joinedTables =
         left === undefined
           ? right !== undefined && keepsUnmatched(kind, 1)
           : right !== undefined || keepsUnmatched(kind, 0);
-      return exists ? (synchronous(join(left, right)) ?? undefined) : undefined;
+      return exists ? (requireSynchronous(join(left, right)) ?? undefined) : undefined;
     };
     return {
       lookUp: (key) =>
@@ -92,7 +95,7 @@ export const lookupJoin =
       const row = event.key === null ? undefined : context.lookUp(1, event.key);
       if (row === undefined) context.unmatched();
       if (row !== undefined || kind !== 'join')
-        context.emit(mapped(event, (value) => synchronous(join(value, row))));
+        context.emit(withMappedValue(event, (value) => requireSynchronous(join(value, row))));
     },
   });
 
@@ -100,11 +103,11 @@ export const globalJoin =
   (kind: JoinKind, table: string, keyOf: EventHandler, join: Combine): CreateOperator =>
   (context) => ({
     onEvent(event) {
-      const key = keyText(settled(keyOf(event.value, event)));
+      const key = keyText(requireNonThenable(keyOf(event.value, event)));
       const row = key === null ? undefined : context.task.globalRow(table, key);
       if (row === undefined) context.unmatched();
       if (row !== undefined || kind !== 'join')
-        context.emit(mapped(event, (value) => synchronous(join(value, row))));
+        context.emit(withMappedValue(event, (value) => requireSynchronous(join(value, row))));
     },
   });
 
@@ -119,7 +122,7 @@ function unlessFailed<First>(
   try {
     return rowOf(first, second);
   } catch (error) {
-    context.failedAgain(result(key, second, Math.max(0, context.watermarkMs)), error);
+    context.failedAgain(resultEvent(key, second, Math.max(0, context.watermarkMs)), error);
     return undefined;
   }
 }

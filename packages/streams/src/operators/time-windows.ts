@@ -3,14 +3,14 @@
  * fires at the window's end. With a retention, it is then kept as a closed window for queries.
  */
 import type { Windowed } from '../api.ts';
-import { unpack } from '../codec.ts';
+import { unpackFromStore } from '../codec.ts';
 import type { Codec } from '../codec.ts';
-import { KeptValue } from '../copy.ts';
-import { closedKey, timerKey, timerName, timerTime } from '../state/timers.ts';
+import { PreservedValue } from '../copy.ts';
+import { closedWindowKey, timerKey, timerName, timerTime } from '../state/timers.ts';
 import type { TimeWindows } from '../windows.ts';
-import { COUNT } from './aggregation.ts';
+import { COUNT_AGGREGATION } from './aggregation.ts';
 import type { Aggregation } from './aggregation.ts';
-import { result, timeOf, withKept } from './operator.ts';
+import { resultEvent, currentEventTime, withPreservedValue } from './operator.ts';
 import type { CreateOperator, WindowLayout } from './operator.ts';
 
 /** A query for one key looks up each window in its time range. With more windows than this, it scans the store. */
@@ -21,32 +21,39 @@ export const timeWindows =
   (context) => {
     const { sizeMs, everyMs, graceMs, retentionMs, isFinal } = windows;
     const { codec } = aggregation;
-    const sharesValues = sizeMs > everyMs && aggregation !== COUNT;
+    const sharesValues = sizeMs > everyMs && aggregation !== COUNT_AGGREGATION;
     return {
       graceMs,
       retentionMs,
       onEvent(event) {
         if (!context.hasKey(event)) return;
         const { key, timestamp } = event;
-        const closedMs = timeOf(event, context) - graceMs;
+        const closedMs = currentEventTime(event, context) - graceMs;
         const firstEnd = firstEndAfter(windows, Math.max(timestamp, closedMs));
         if (firstEnd > timestamp + sizeMs) context.late(event);
-        const kept = sharesValues ? new KeptValue(event.value) : undefined;
+        const kept = sharesValues ? new PreservedValue(event.value) : undefined;
         for (let end = firstEnd; end <= timestamp + sizeMs; end += everyMs) {
           const entry = timerKey(end, key);
-          const own = kept && end > firstEnd ? withKept(event, kept.get()) : event;
+          const own = kept && end > firstEnd ? withPreservedValue(event, kept.get()) : event;
           const sum = aggregation.add(context.store.get(entry), own);
           context.timers.set(entry, sum);
           if (!isFinal)
             context.emit(
-              result(key, windowed(windows, key, end, unpack(codec, sum)), timestamp, closedMs),
+              resultEvent(
+                key,
+                windowed(windows, key, end, unpackFromStore(codec, sum)),
+                timestamp,
+                closedMs,
+              ),
             );
         }
       },
       onTimer(end, key, sum) {
-        if (retentionMs > 0) context.closedWindows.set(closedKey(end, key), sum);
+        if (retentionMs > 0) context.closedWindows.set(closedWindowKey(end, key), sum);
         if (isFinal)
-          context.emit(result(key, windowed(windows, key, end, unpack(codec, sum)), end - 1));
+          context.emit(
+            resultEvent(key, windowed(windows, key, end, unpackFromStore(codec, sum)), end - 1),
+          );
       },
     };
   };
@@ -62,13 +69,13 @@ export const timeWindowsLayout = (windows: TimeWindows, codec: Codec): WindowLay
     const found: Windowed<unknown>[] = [];
     for (let end = firstEndAfter(windows, fromMs); end < toMs + sizeMs; end += everyMs) {
       const open = read(timerKey(end, key));
-      const sum = open === undefined ? read(closedKey(end, key)) : open;
+      const sum = open === undefined ? read(closedWindowKey(end, key)) : open;
       if (sum !== undefined) found.push(windowed(windows, key, end, sum));
     }
     return found;
   },
   ranges: ({ fromMs, toMs }) =>
-    [timerKey, closedKey].map((entryAt) => ({
+    [timerKey, closedWindowKey].map((entryAt) => ({
       after: entryAt(fromMs, ''),
       before: entryAt(toMs + windows.sizeMs, ''),
     })),

@@ -11,13 +11,13 @@
  * Then an outer join still emits A as unmatched, whichever of the two it happened to read first.
  */
 import { assert } from '@relevo/base/assert';
-import { pack, unpack } from '../codec.ts';
+import { packForStore, unpackFromStore } from '../codec.ts';
 import type { Codec } from '../codec.ts';
-import { KeptValue } from '../copy.ts';
+import { PreservedValue } from '../copy.ts';
 import { timerKey } from '../state/timers.ts';
 import type { JoinWindow } from '../windows.ts';
 import type { Combine } from './aggregation.ts';
-import { result, synchronous, timeOf } from './operator.ts';
+import { resultEvent, requireSynchronous, currentEventTime } from './operator.ts';
 import type { Event, Operator, OperatorContext } from './operator.ts';
 import { keepsUnmatched } from './tables.ts';
 import type { JoinKind } from './tables.ts';
@@ -67,10 +67,10 @@ export class WindowJoin implements Operator {
     if (isKept && event.key === null) return this.#emitUnmatched(event, side);
     if (!context.hasKey(event)) return;
     const { key } = event;
-    const timeMs = timeOf(event, context);
+    const timeMs = currentEventTime(event, context);
     if (!this.#isOpen(side, timestamp, timeMs)) return context.late(event);
-    const partners = this.#partners(side, key, timestamp);
-    const packed = pack(this.#codecs[side], value);
+    const partners = this.#matchingRecords(side, key, timestamp);
+    const packed = packForStore(this.#codecs[side], value);
     const isMarked = this.#kind === 'join' && partners.length === 0;
     const index = this.#add(
       side,
@@ -78,7 +78,7 @@ export class WindowJoin implements Operator {
       isMarked ? [timestamp, timeMs, packed, 1] : [timestamp, timeMs, packed],
     );
     const other = 1 - side;
-    const kept = partners.length > 1 ? new KeptValue(value) : undefined;
+    const kept = partners.length > 1 ? new PreservedValue(value) : undefined;
     let isMatched = false;
     for (const [at, [itsTimestamp, itsTimeMs, itsValue, wasUnmatched]] of partners) {
       if (wasUnmatched) {
@@ -90,9 +90,9 @@ export class WindowJoin implements Operator {
         context.store.set(this.#unmatchedKey(other, at, key, itsTimestamp), undefined);
       }
       this.#emit(
-        result(key, kept ? kept.get() : value, Math.max(timestamp, itsTimestamp)),
+        resultEvent(key, kept ? kept.get() : value, Math.max(timestamp, itsTimestamp)),
         side,
-        unpack(this.#codecs[other], itsValue),
+        unpackFromStore(this.#codecs[other], itsValue),
       );
     }
     if (isKept && !isMatched)
@@ -104,9 +104,12 @@ export class WindowJoin implements Operator {
       return this.#expire(timeMs / this.#bucketMs - 2, name.slice(1), value);
     const side = Number(name[0]);
     const key = name.slice(name.indexOf(':') + 1);
-    const timestamp = timeMs - this.#reachMs(side) - 1;
+    const timestamp = timeMs - this.#matchWindowMs(side) - 1;
     const [, , own] = this.#read(side, Number(value), this.#bucketOf(timestamp), key);
-    this.#emitUnmatched(result(key, unpack(this.#codecs[side], own), timestamp), side);
+    this.#emitUnmatched(
+      resultEvent(key, unpackFromStore(this.#codecs[side], own), timestamp),
+      side,
+    );
   }
 
   /** Holds the output watermark back by the join window, as stored records can still yield results that old. */
@@ -126,10 +129,10 @@ export class WindowJoin implements Operator {
   }
 
   /** Returns the other side's records within the window, with their indexes, sorted by timestamp. */
-  #partners(side: number, key: string, timestamp: number): (readonly [number, Stored])[] {
+  #matchingRecords(side: number, key: string, timestamp: number): (readonly [number, Stored])[] {
     const other = 1 - side;
-    const fromMs = Math.max(0, timestamp - this.#reachMs(other));
-    const toMs = timestamp + this.#reachMs(side);
+    const fromMs = Math.max(0, timestamp - this.#matchWindowMs(other));
+    const toMs = timestamp + this.#matchWindowMs(side);
     const found: (readonly [number, Stored])[] = [];
     for (let bucket = this.#bucketOf(fromMs); bucket <= this.#bucketOf(toMs); bucket++) {
       const count = this.#context.store.get<Counts>(this.#bucketKey(bucket, key))?.[other] ?? 0;
@@ -164,9 +167,9 @@ export class WindowJoin implements Operator {
   #emit({ key, value, timestamp }: Event, side: number, partner: unknown): void {
     const pair = side === 0 ? ([value, partner] as const) : ([partner, value] as const);
     try {
-      this.#context.emit(result(key, synchronous(this.#join(...pair)), timestamp));
+      this.#context.emit(resultEvent(key, requireSynchronous(this.#join(...pair)), timestamp));
     } catch (error) {
-      this.#context.failed(result(key, pair, timestamp), error);
+      this.#context.failed(resultEvent(key, pair, timestamp), error);
     }
   }
 
@@ -177,12 +180,12 @@ export class WindowJoin implements Operator {
   }
 
   /** How many ms after a record of this side (0 is left, 1 is right) a matching record may be timestamped. */
-  #reachMs(side: number): number {
+  #matchWindowMs(side: number): number {
     return side === 0 ? this.#window.afterMs : this.#window.beforeMs;
   }
 
   #isOpen(side: number, timestamp: number, timeMs: number): boolean {
-    return timeMs <= timestamp + this.#reachMs(side) + this.graceMs;
+    return timeMs <= timestamp + this.#matchWindowMs(side) + this.graceMs;
   }
 
   #bucketOf(timestamp: number): number {
@@ -194,7 +197,7 @@ export class WindowJoin implements Operator {
   }
 
   #unmatchedKey(side: number, index: number, key: string, timestamp: number): string {
-    return timerKey(timestamp + this.#reachMs(side) + 1, `${side}${index}:${key}`);
+    return timerKey(timestamp + this.#matchWindowMs(side) + 1, `${side}${index}:${key}`);
   }
 }
 

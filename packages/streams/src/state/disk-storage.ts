@@ -13,15 +13,15 @@ import { messageOf } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import { RelevoError } from '@relevo/client';
 import type { ClassicLevel } from 'classic-level';
-import { findDamage } from './leveldb-check.ts';
-import type { CheckDeps } from './leveldb-check.ts';
+import { findCorruptFile } from './leveldb-check.ts';
+import type { LevelDbCheckDeps } from './leveldb-check.ts';
 import type { Change, ChangelogPosition, KeyRange, LocalStore, Storage } from './local-store.ts';
 
 const INSTANCES_MAX = 1_000;
 const KEYS_IN_MEMORY_MAX = 20_000;
 const DURABLE = { sync: true };
 
-type DiskDeps = CheckDeps & { readonly logger: Pick<Logger, 'warn'> };
+type DiskDeps = LevelDbCheckDeps & { readonly logger: Pick<Logger, 'warn'> };
 
 /** LevelDB is native code, so it is loaded only when needed, and in a way that users' bundlers do not follow. */
 export function loadLevelDb(): typeof ClassicLevel {
@@ -63,7 +63,7 @@ async function openFirstFree(directory: string, deps: DiskDeps): Promise<Classic
   for (let folder = 0; ; folder++) {
     const location = resolve(directory, String(folder));
     try {
-      const why = await findDamage(location, deps);
+      const why = await findCorruptFile(location, deps);
       if (why !== undefined) {
         // A database that another instance is writing can look damaged. This call is still safe,
         // because `destroy` fails while that instance holds LevelDB's lock.

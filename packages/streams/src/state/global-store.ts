@@ -3,18 +3,18 @@ import { messageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client';
 import type { Topic } from '@relevo/client';
 import { isSchemaPending } from '@relevo/client/internal';
-import type { Registry } from '@relevo/client/internal';
+import type { SchemaRegistryClient } from '@relevo/client/internal';
 import type { GlobalTableOptions, RecordInfo } from '../api.ts';
-import { CodecError, pack, unpack } from '../codec.ts';
+import { CodecError, packForStore, unpackFromStore } from '../codec.ts';
 import type { Codec } from '../codec.ts';
 import { deserialize } from '../deserialization.ts';
 import type { RecordBytes } from '../deserialization.ts';
-import { Failure } from '../error-policy.ts';
+import { RecordFailure } from '../error-policy.ts';
 import { checkKeyOrder } from '../key-orders.ts';
 import type { Counters } from '../metrics.ts';
 import type { Settings } from '../options.ts';
 import { decodeFields } from '../typed-topics.ts';
-import { decode, encode } from '../values.ts';
+import { decodeStoredValue, encodeStoredValue } from '../values.ts';
 import type { KeyRange, ReadableStore } from './local-store.ts';
 import { keysInRange } from './memory-storage.ts';
 
@@ -29,7 +29,7 @@ export interface GlobalSource {
 export interface GlobalStoreDeps {
   readonly settings: Settings;
   readonly counters: Counters;
-  readonly registry?: Registry;
+  readonly registry?: SchemaRegistryClient;
   readonly signal?: AbortSignal;
   warn(event: string, fields: { readonly step: string; readonly why?: string }): void;
 }
@@ -62,7 +62,9 @@ export class GlobalStore implements ReadableStore {
   lookUp(key: string): unknown {
     const text = this.get(key);
     if (text === undefined) checkKeyOrder(this.#deps.settings, key);
-    return text === undefined ? undefined : unpack(this.source.codec, decode(text));
+    return text === undefined
+      ? undefined
+      : unpackFromStore(this.source.codec, decodeStoredValue(text));
   }
 
   get(key: string): string | undefined {
@@ -106,7 +108,8 @@ export class GlobalStore implements ReadableStore {
       old.partition !== partition &&
       (old.timestamp - timestamp || old.partition - partition) > 0;
     if (isOutdated) return;
-    const text = value === null ? undefined : encode(pack(this.source.codec, value));
+    const text =
+      value === null ? undefined : encodeStoredValue(packForStore(this.source.codec, value));
     if (text === undefined && this.isLoaded) this.#rows.delete(key);
     else this.#rows.set(key, { text, partition, timestamp });
   }
@@ -123,13 +126,13 @@ export class GlobalStore implements ReadableStore {
   #failed({ partition, offset, timestamp, headers, key, value }: RowRecord, cause: unknown): void {
     if (cause instanceof CodecError) throw cause;
     const { name: step, topic } = this.source;
-    const failure = new Failure(
+    const failure = new RecordFailure(
       { step, topic, partition, offset, timestamp, headers, key: key && String(key), value },
       new RelevoError('SERIALIZATION_FAILED', messageOf(cause), { cause }),
     );
-    const policy = failure.decide(this.#deps.settings);
+    const policy = failure.applyPolicy(this.#deps.settings);
     if (policy instanceof RelevoError) throw policy;
     this.#deps.counters.recordsFailed++;
-    this.#deps.warn('skipping records that fail', { step, why: failure.why });
+    this.#deps.warn('skipping records that fail', { step, why: failure.description });
   }
 }

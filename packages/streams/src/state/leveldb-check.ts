@@ -18,7 +18,7 @@ import { ByteReader } from '@relevo/base/bytes';
 import { messageOf } from '@relevo/base/errors';
 import type { ClientPorts } from '@relevo/client/internal';
 
-export type CheckDeps = Pick<ClientPorts, 'crc32c' | 'codecs'>;
+export type LevelDbCheckDeps = Pick<ClientPorts, 'crc32c' | 'codecs'>;
 
 const LOG_BLOCK_BYTES = 32_768;
 const FRAGMENT_HEADER_BYTES = 7;
@@ -30,7 +30,10 @@ const CRC_MASK = 0xa282ead8;
 const INDEX_BYTES_MAX = 256 * 1024 * 1024;
 
 /** Names the first file that is damaged or missing, and the reason. A folder without a database has no damage. */
-export async function findDamage(folder: string, deps: CheckDeps): Promise<string | undefined> {
+export async function findCorruptFile(
+  folder: string,
+  deps: LevelDbCheckDeps,
+): Promise<string | undefined> {
   let file = '.';
   const read = (name: string): Promise<Buffer> => readFile(join(folder, (file = name)));
   try {
@@ -64,7 +67,7 @@ export async function findDamage(folder: string, deps: CheckDeps): Promise<strin
 const fileName = (number: number, ending: string): string =>
   `${String(number).padStart(6, '0')}.${ending}`;
 
-function* logRecords(log: Buffer, deps: CheckDeps): Generator<Buffer> {
+function* logRecords(log: Buffer, deps: LevelDbCheckDeps): Generator<Buffer> {
   const fragments: Buffer[] = [];
   for (let at = 0; at + FRAGMENT_HEADER_BYTES <= log.length;) {
     const start = at + FRAGMENT_HEADER_BYTES;
@@ -105,7 +108,7 @@ function liveFiles(edits: Iterable<Buffer>): { firstLog: number; tables: Set<num
   return { firstLog, tables };
 }
 
-async function checkTable(table: Buffer, deps: CheckDeps): Promise<void> {
+async function checkTable(table: Buffer, deps: LevelDbCheckDeps): Promise<void> {
   if (table.length < FOOTER_BYTES || table.readBigUInt64LE(table.length - 8) !== TABLE_MAGIC)
     throw new Error('its footer is missing');
   const checkedBlock = (handle: ByteReader): Buffer => {
@@ -132,7 +135,7 @@ async function checkTable(table: Buffer, deps: CheckDeps): Promise<void> {
   }
 }
 
-function checkCrc(bytes: Buffer, stored: number, { crc32c }: CheckDeps): void {
+function checkCrc(bytes: Buffer, stored: number, { crc32c }: LevelDbCheckDeps): void {
   const crc = crc32c(bytes);
   if ((((crc >>> 15) | (crc << 17)) + CRC_MASK) >>> 0 !== stored)
     throw new Error('a checksum is wrong');

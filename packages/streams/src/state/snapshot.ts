@@ -3,19 +3,19 @@
  * faster than `JSON.stringify` and `JSON.parse`. The value is then serialized once per commit,
  * instead of at every update.
  */
-import { readingOf } from '@relevo/client/internal';
+import { parseOriginOf } from '@relevo/client/internal';
 
 /** Values above this size are not copied. The limit also stops endless recursion on circular references. */
 const BYTES_MAX = 2048;
 const ITEM_BYTES = 16;
 
-export class Snapshot {
+export class ValueSnapshot {
   bytes = 0;
   #value: unknown;
 
   /** Copies a value. Returns undefined if it is too large, or not JSON. */
-  static of(value: unknown): Snapshot | undefined {
-    const snapshot = new Snapshot();
+  static of(value: unknown): ValueSnapshot | undefined {
+    const snapshot = new ValueSnapshot();
     snapshot.#value = snapshot.#copy(value);
     return snapshot.#value === undefined ? undefined : snapshot;
   }
@@ -38,7 +38,7 @@ export class Snapshot {
     if (typeof value === 'string' || typeof value === 'boolean' || value === null) return value;
     // Do not copy an object that its topic's schema has transformed. Its original JSON is
     // remembered by object identity, and could not be found for the copy.
-    if (typeof value !== 'object' || readingOf(value)?.keepsType) return undefined;
+    if (typeof value !== 'object' || parseOriginOf(value)?.keepsType) return undefined;
     if (Array.isArray(value)) return value.length > BYTES_MAX ? undefined : this.#copyArray(value);
     return Object.getPrototypeOf(value) === Object.prototype
       ? this.#copyObject(value as Record<string, unknown>)

@@ -6,12 +6,12 @@
  * Each checkpoint writes only a key's final value, and only if that value has changed.
  */
 import { assert } from '@relevo/base/assert';
-import { decode, encode } from '../values.ts';
+import { decodeStoredValue, encodeStoredValue } from '../values.ts';
 import type { Change, LocalStore } from './local-store.ts';
-import { Snapshot } from './snapshot.ts';
+import { ValueSnapshot } from './snapshot.ts';
 
 /** A value in the store's cache: encoded text, a plain number, a deep copy, or undefined for a missing key. */
-type Encoded = string | number | Snapshot | undefined;
+type Encoded = string | number | ValueSnapshot | undefined;
 
 interface Cell {
   readonly key: string;
@@ -33,10 +33,10 @@ export class Store {
   readonly #owner: StoreOwner;
   #cells = new Map<string, Cell>();
   /** The entries used before the last checkpoint, kept as a cache because they are likely to be used again. */
-  #sealed: ReadonlyMap<string, Cell> | undefined;
+  #previousCells: ReadonlyMap<string, Cell> | undefined;
   #isApplied = true;
   /** The cell that was used last, cached because most writes follow a read of the same key. */
-  #last: Cell | undefined;
+  #lastCell: Cell | undefined;
 
   constructor(local: LocalStore, owner: StoreOwner) {
     this.local = local;
@@ -47,7 +47,9 @@ export class Store {
   get<Value = unknown>(key: string): Value | undefined {
     const { current } = this.#cell(key);
     if (typeof current === 'object') return current.value() as Value;
-    return (typeof current === 'string' ? decode(current) : current) as Value | undefined;
+    return (typeof current === 'string' ? decodeStoredValue(current) : current) as
+      | Value
+      | undefined;
   }
 
   has(key: string): boolean {
@@ -58,14 +60,14 @@ export class Store {
   set(key: string, value: unknown): void {
     const cell = this.#cell(key);
     const isBare = value === undefined || (typeof value === 'number' && Number.isFinite(value));
-    const next = isBare ? value : (Snapshot.of(value) ?? encode(value));
+    const next = isBare ? value : (ValueSnapshot.of(value) ?? encodeStoredValue(value));
     this.#owner.grow(sizeOf(next) - (cell.current === cell.before ? 0 : sizeOf(cell.current)));
     cell.current = next;
   }
 
   /** Yields the recently used keys, which include all keys that the local store does not have yet. */
   *recentKeys(): Generator<string> {
-    for (const cells of [this.#cells, (!this.#isApplied && this.#sealed) || []]) {
+    for (const cells of [this.#cells, (!this.#isApplied && this.#previousCells) || []]) {
       for (const [key, { current }] of cells) if (current !== undefined) yield key;
     }
   }
@@ -79,10 +81,10 @@ export class Store {
       const value = textOf(current);
       if (value !== textOf(before)) changes.push({ key, value });
     }
-    this.#sealed = this.#cells;
+    this.#previousCells = this.#cells;
     this.#isApplied = false;
     this.#cells = new Map();
-    this.#last = undefined;
+    this.#lastCell = undefined;
     return changes;
   }
 
@@ -91,12 +93,12 @@ export class Store {
   }
 
   #cell(key: string): Cell {
-    if (this.#last?.key !== key) this.#last = this.#cells.get(key) ?? this.#load(key);
-    return this.#last;
+    if (this.#lastCell?.key !== key) this.#lastCell = this.#cells.get(key) ?? this.#load(key);
+    return this.#lastCell;
   }
 
   #load(key: string): Cell {
-    const sealed = this.#sealed?.get(key);
+    const sealed = this.#previousCells?.get(key);
     let current = sealed?.current;
     try {
       if (sealed === undefined) current = this.local.get(key);

@@ -10,7 +10,7 @@ import { MinHeap } from './min-heap.ts';
 import type { Store } from './store.ts';
 
 export const TIMER_PREFIX = '@';
-export const CLOSED_PREFIX = '#';
+export const CLOSED_WINDOW_PREFIX = '#';
 const NAME_AT = 12;
 const RECENT_PREFIXES_MAX = 1024;
 
@@ -27,8 +27,8 @@ export function timerKey(timeMs: number, name: string): string {
   return prefix + name;
 }
 
-export const closedKey = (timeMs: number, name: string): string =>
-  CLOSED_PREFIX + timerKey(timeMs, name).slice(1);
+export const closedWindowKey = (timeMs: number, name: string): string =>
+  CLOSED_WINDOW_PREFIX + timerKey(timeMs, name).slice(1);
 
 export const timerTime = (key: string): number => parseInt(key.slice(1, NAME_AT), 36);
 export const timerName = (key: string): string => key.slice(NAME_AT);

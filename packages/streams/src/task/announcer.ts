@@ -2,8 +2,8 @@
 import { NO_TIME } from '../operators/operator.ts';
 import type { RepartitionTopic } from '../topology/graph.ts';
 import { upstreamOf } from '../topology/graph.ts';
-import type { Plan, Stage } from '../topology/plan.ts';
-import type { Input } from './input.ts';
+import type { TopologyPlan, SubTopology } from '../topology/plan.ts';
+import type { TaskInput } from './input.ts';
 import { encodeAnnouncement } from './repartition-format.ts';
 import type { StepNode } from './step-node.ts';
 import type { TaskState } from './task-state.ts';
@@ -17,7 +17,7 @@ const RENEWAL_MS_MIN = 1_000;
  * interval grows with the number of tasks and partitions, to cap the total at 1,000 records a
  * second.
  */
-export const renewalIntervalMs = (
+export const watermarkResendIntervalMs = (
   { host, settings }: TaskState,
   writers: number,
   readers: number,
@@ -26,12 +26,12 @@ export const renewalIntervalMs = (
     ? Math.max(RENEWAL_MS_MIN, settings.commitIntervalMs, writers * readers)
     : Infinity;
 
-export class Announcer {
+export class WatermarkAnnouncer {
   readonly #node: StepNode;
   readonly #topic: string;
   readonly #readers: number;
   /** The task's inputs whose events reach the repartition topic. */
-  readonly #inputs: readonly Input[];
+  readonly #inputs: readonly TaskInput[];
   readonly #needsWatermark: boolean;
   /** Whether a window or timer feeds the repartition topic. Its results can be older than the last input read. */
   readonly #followsTimers: boolean;
@@ -43,11 +43,11 @@ export class Announcer {
   constructor(
     node: StepNode,
     { topic }: RepartitionTopic,
-    reader: Stage,
-    plan: Plan,
-    inputs: readonly Input[],
+    reader: SubTopology,
+    plan: TopologyPlan,
+    inputs: readonly TaskInput[],
   ) {
-    const stage = plan.stageOf(node.step);
+    const stage = plan.subTopologyOf(node.step);
     const upstream = upstreamOf(node.step).filter((step) => stage.steps.includes(step));
     this.#node = node;
     this.#topic = topic;
@@ -58,7 +58,7 @@ export class Announcer {
     this.#followsTimers = upstream.some(({ hasTimers }) => hasTimers);
     this.#needsWatermark =
       plan.timePeers.has(topic) || reader.sources.length > 1 || this.#followsTimers;
-    this.#renewalMs = renewalIntervalMs(node.task, stage.partitions, reader.partitions);
+    this.#renewalMs = watermarkResendIntervalMs(node.task, stage.partitions, reader.partitions);
   }
 
   /**
@@ -68,7 +68,7 @@ export class Announcer {
   announce(isLeaving: boolean, heldMs: number): void {
     const { task, watermarkMs } = this.#node;
     const reachedMs =
-      isLeaving || task.stepsBehind > 0
+      isLeaving || task.stepsWithDueTimers > 0
         ? NO_TIME
         : Math.max(heldMs, Math.min(...this.#inputs.map((input) => input.reachedMs)));
     const isCaughtUp = reachedMs === Infinity;

@@ -6,9 +6,9 @@ export type RecordSource = Omit<OwnedPartition, 'progress' | 'isOpen'>;
 export type RawRecord = NonNullable<ReturnType<RecordSource['peek']>>;
 
 /** The longest time for which a record is held back in case related records, such as older ones, still arrive. */
-export const SETTLE_MS = 500;
+export const HOLD_BACK_MAX_MS = 500;
 
-export interface Input {
+export interface TaskInput {
   readonly source: RecordSource;
   /** Whether this input updates a table that streams are joined with. */
   readonly isTable: boolean;

@@ -9,15 +9,15 @@
 import { NO_TIME } from '../operators/operator.ts';
 
 /** The most consecutive records with wrongly high timestamps that can still be recognized as outliers. */
-export const AHEAD_RUN_MAX = 16;
-/** How many records to read ahead: enough for normal timestamps to outnumber `AHEAD_RUN_MAX` wrongly high ones. */
-export const LOOK_AHEAD: number = 2 * AHEAD_RUN_MAX + 1;
+export const OUTLIER_RUN_MAX = 16;
+/** How many records to read ahead: enough for normal timestamps to outnumber `OUTLIER_RUN_MAX` wrongly high ones. */
+export const LOOK_AHEAD_RECORDS: number = 2 * OUTLIER_RUN_MAX + 1;
 /** A timestamp must be at least this far ahead of the following records to count as an extreme outlier. */
 const FAR_MS = 60_000;
 const FAR_FACTOR = 2;
 
 /** A queue of the records that were read ahead. A record without a timestamp has NO_TIME. */
-export class LookAhead<Entry extends { readonly timeMs: number }> {
+export class LookAheadQueue<Entry extends { readonly timeMs: number }> {
   readonly #entries: Entry[] = [];
   #lastMs = NO_TIME;
   /** The index of the last queued record that is older than the one before it, or 0 if all are in time order. */
@@ -54,19 +54,19 @@ export class LookAhead<Entry extends { readonly timeMs: number }> {
   }
 
   /** The lowest time among the next AHEAD_RUN_MAX + 1 records. Times below `floorMs` are skipped. */
-  leastMs(floorMs: number): number {
+  lowestUpcomingMs(floorMs: number): number {
     let leastMs = Infinity;
     let counted = 0;
     for (const { timeMs } of this.#entries) {
       if (timeMs < floorMs) continue;
       leastMs = Math.min(leastMs, timeMs);
-      if (++counted > AHEAD_RUN_MAX) break;
+      if (++counted > OUTLIER_RUN_MAX) break;
     }
     return leastMs;
   }
 
   /** Whether the first record's timestamp is an outlier, like 900 in the sequence 10, 900, 901, 11, 12, 13. */
-  beginsRun(previousMs: number, floorMs: number): boolean {
+  beginsOutlierRun(previousMs: number, floorMs: number): boolean {
     const firstMs = this.first?.timeMs ?? NO_TIME;
     let run = 0;
     let lower = 0;

@@ -9,7 +9,7 @@
  */
 import { NO_TIME } from '../operators/operator.ts';
 import type { Settings } from '../options.ts';
-import { AHEAD_RUN_MAX } from './look-ahead.ts';
+import { OUTLIER_RUN_MAX } from './look-ahead.ts';
 
 /** The clock's state, which is committed as the metadata of the partition's offset. */
 interface Stored {
@@ -23,7 +23,7 @@ interface Stored {
 }
 
 /** Parses an offset's metadata leniently: a reset or imported offset has none, or another program's. */
-export function parseMetadata(metadata: string | undefined): object {
+export function parseOffsetMetadata(metadata: string | undefined): object {
   try {
     return Object(JSON.parse(metadata ?? ''));
   } catch {
@@ -43,7 +43,7 @@ export class PartitionClock {
   /** The highest timestamp that was followed by slightly older ones. Event time reaches it once we catch up. */
   highestMs: number;
   /** How many records in a row were ahead of the wall clock. */
-  #run: number;
+  #futureRecordsInARow: number;
   readonly #jumpMaxMs: number;
   readonly #isPlain: boolean;
 
@@ -56,7 +56,7 @@ export class PartitionClock {
       order = time,
       highest = NO_TIME,
       run = 0,
-    }: Stored = parseMetadata(metadata);
+    }: Stored = parseOffsetMetadata(metadata);
     this.#isPlain = lateness === 'plain';
     // With `lateness: 'plain'`, event time is the highest timestamp seen. A previous run with
     // 'lenient' may have committed a lower event time, so take the maximum of the saved times.
@@ -66,7 +66,7 @@ export class PartitionClock {
     this.#lastMs = last;
     this.orderMs = order;
     this.highestMs = highest;
-    this.#run = run;
+    this.#futureRecordsInARow = run;
     this.#jumpMaxMs = jumpMaxMs;
   }
 
@@ -78,18 +78,18 @@ export class PartitionClock {
       delay: this.delayMs,
       order: this.orderMs,
       highest: this.highestMs,
-      run: this.#run,
+      run: this.#futureRecordsInARow,
     } satisfies Stored);
   }
 
   /** Advances event time for the record that is about to be processed. Repeating the call is harmless. */
-  see(timestamp: number, wallMs: number): void {
+  observeRecord(timestamp: number, wallMs: number): void {
     if (timestamp > wallMs + this.#jumpMaxMs) return;
-    if (this.#isPlain) return this.raise(timestamp);
+    if (this.#isPlain) return this.advanceTo(timestamp);
     const lowerMs = Math.min(timestamp, this.#lastMs);
-    if (lowerMs > wallMs && this.#run < AHEAD_RUN_MAX) return;
+    if (lowerMs > wallMs && this.#futureRecordsInARow < OUTLIER_RUN_MAX) return;
     const agreedMs = Math.max(this.timeMs, Math.min(lowerMs, wallMs));
-    const higherMs = this.#run > 0 ? timestamp : Math.max(timestamp, this.#lastMs);
+    const higherMs = this.#futureRecordsInARow > 0 ? timestamp : Math.max(timestamp, this.#lastMs);
     this.timeMs =
       higherMs <= Math.min(wallMs, agreedMs + this.#jumpMaxMs)
         ? Math.max(agreedMs, higherMs)
@@ -97,7 +97,7 @@ export class PartitionClock {
   }
 
   /** Advances event time to `timeMs`, without checking whether that is an outlier. */
-  raise(timeMs: number): void {
+  advanceTo(timeMs: number): void {
     this.timeMs = Math.max(this.timeMs, timeMs);
   }
 
@@ -111,13 +111,13 @@ export class PartitionClock {
   read(timestamp: number, wallMs: number): void {
     if (timestamp > wallMs + this.#jumpMaxMs) return;
     this.#lastMs = timestamp;
-    this.#run = timestamp > wallMs ? this.#run + 1 : 0;
+    this.#futureRecordsInARow = timestamp > wallMs ? this.#futureRecordsInARow + 1 : 0;
     this.lastReadMs = wallMs;
     if (this.timeMs !== NO_TIME) this.delayMs = wallMs - this.timeMs;
   }
 
   /** Advances the time of a partition that has had no record since the wall-clock time `quietSinceMs`. */
-  idle(quietSinceMs: number, peersDelayMs: number): void {
+  advanceWhileIdle(quietSinceMs: number, peersDelayMs: number): void {
     // If the last timestamp looked like an outlier, it has not advanced event time. No later record
     // has contradicted it, so trust it now.
     if (this.#lastMs > this.timeMs) this.delayMs = this.lastReadMs - this.#lastMs;

@@ -1,5 +1,5 @@
 /** Helpers with which instances and the test driver advance the event time of idle partitions. */
-import type { Plan } from '../topology/plan.ts';
+import type { TopologyPlan } from '../topology/plan.ts';
 import { PartitionClock } from './partition-clock.ts';
 import type { Task } from './task.ts';
 import { TopicInput } from './topic-input.ts';
@@ -10,7 +10,11 @@ export interface CommittedMetadata {
 }
 
 /** Returns the input partitions that feed a window or timer, and have had no record since `sinceMs`. */
-export const quietInputs = (plan: Plan, tasks: readonly Task[], sinceMs: number): TopicInput[] =>
+export const idleInputs = (
+  plan: TopologyPlan,
+  tasks: readonly Task[],
+  sinceMs: number,
+): TopicInput[] =>
   tasks
     .flatMap(({ inputs }) => inputs)
     .filter((input) => input instanceof TopicInput)
@@ -21,7 +25,7 @@ export const quietInputs = (plan: Plan, tasks: readonly Task[], sinceMs: number)
  * time is closest to the wall clock. Returns how many ms it is behind.
  */
 export const peersDelayMs = (
-  plan: Plan,
+  plan: TopologyPlan,
   topic: string,
   committed: readonly CommittedMetadata[],
 ): number =>

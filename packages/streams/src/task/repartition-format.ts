@@ -11,7 +11,7 @@
  */
 import { NO_TIME } from '../operators/operator.ts';
 import type { Event } from '../operators/operator.ts';
-import { decode, encode } from '../values.ts';
+import { decodeStoredValue, encodeStoredValue } from '../values.ts';
 
 export interface EventMessage extends Pick<Event, 'timestamp' | 'partitionTimeMs'> {
   readonly kind: 'event';
@@ -21,7 +21,7 @@ export interface EventMessage extends Pick<Event, 'timestamp' | 'partitionTimeMs
   readonly valueAt: number;
 }
 
-export interface Announcement {
+export interface WatermarkAnnouncement {
   readonly kind: 'announcement';
   readonly writer: number;
   readonly watermarkMs: number;
@@ -39,7 +39,7 @@ export const encodeEvent = (
   event: Event,
   isAhead: boolean,
 ): string =>
-  `${isAhead ? '0' : ''}${writer},${watermarkMs},${event.timestamp - watermarkMs},${Math.max(0, event.partitionTimeMs - watermarkMs)},=${encode(event.value)}`;
+  `${isAhead ? '0' : ''}${writer},${watermarkMs},${event.timestamp - watermarkMs},${Math.max(0, event.partitionTimeMs - watermarkMs)},=${encodeStoredValue(event.value)}`;
 
 export const encodeAnnouncement = (
   writer: number,
@@ -49,7 +49,9 @@ export const encodeAnnouncement = (
   `0${writer},${watermarkMs},${reachedMs === Infinity ? 1 : reachedMs > 1 ? reachedMs : 0},`;
 
 /** Parses a value of a repartition topic. Returns undefined if it is neither an event nor an announcement. */
-export function decodeMessage(text: string): EventMessage | Announcement | undefined {
+export function decodeRepartitionMessage(
+  text: string,
+): EventMessage | WatermarkAnnouncement | undefined {
   const cursor = { text, at: 0 };
   const hasFlag = text.charCodeAt(0) === ZERO && text.charCodeAt(1) !== COMMA;
   const writer = nextInteger(cursor);
@@ -74,9 +76,9 @@ export function decodeMessage(text: string): EventMessage | Announcement | undef
 }
 
 export const decodeValue = (text: string, { valueAt }: EventMessage): unknown =>
-  decode(text.slice(valueAt));
+  decodeStoredValue(text.slice(valueAt));
 
-export const foreignRecord = (): TypeError =>
+export const foreignRecordError = (): TypeError =>
   new TypeError(
     'the application has not written this record; only it may write to its repartition topics',
   );

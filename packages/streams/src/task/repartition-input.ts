@@ -6,23 +6,27 @@
  * either passed that time, or reported that it has no more input. That report expires unless it is
  * repeated, because a task that has crashed cannot tell us about new input.
  */
-import { NO_TIME, result } from '../operators/operator.ts';
+import { NO_TIME, resultEvent } from '../operators/operator.ts';
 import type { Event } from '../operators/operator.ts';
 import type { RepartitionTopic } from '../topology/graph.ts';
-import type { Plan } from '../topology/plan.ts';
-import { renewalIntervalMs } from './announcer.ts';
-import type { Input, RecordSource } from './input.ts';
-import { decodeValue, foreignRecord } from './repartition-format.ts';
-import { MERGED_WRITERS_MAX, decodeWriters, encodeWriters } from './repartition-metadata.ts';
+import type { TopologyPlan } from '../topology/plan.ts';
+import { watermarkResendIntervalMs } from './announcer.ts';
+import type { TaskInput, RecordSource } from './input.ts';
+import { decodeValue, foreignRecordError } from './repartition-format.ts';
+import {
+  MERGED_UPSTREAM_TASKS_MAX,
+  decodeUpstreamProgress,
+  encodeUpstreamProgress,
+} from './repartition-metadata.ts';
 import type { StepNode } from './step-node.ts';
-import { WriterQueues } from './writer-queues.ts';
-import type { Queued, Writer } from './writer-queues.ts';
+import { UpstreamQueues } from './writer-queues.ts';
+import type { QueuedEvent, UpstreamTask } from './writer-queues.ts';
 
 const RENEWALS_PER_LEASE = 3;
 /** `peek` returns after reading this many records without finding an event, so that other tasks can run. */
 const READS_MAX = 256;
 
-export class RepartitionInput implements Input {
+export class RepartitionInput implements TaskInput {
   readonly source: RecordSource;
   readonly isTable: boolean;
   /** Whether this task's own output flows back into the topic, so that waiting for upstream tasks would deadlock. */
@@ -31,29 +35,33 @@ export class RepartitionInput implements Input {
   isAhead = false;
   hasTaken = false;
   readonly #node: StepNode;
-  readonly #queues: WriterQueues;
-  readonly #planned: ReadonlySet<Writer>;
+  readonly #queues: UpstreamQueues;
+  readonly #planned: ReadonlySet<UpstreamTask>;
   readonly #startedMs: number;
   readonly #leaseMs: number;
   #timeMs: number;
-  #next: { readonly writer: Writer; readonly event: Event } | undefined;
+  #next: { readonly writer: UpstreamTask; readonly event: Event } | undefined;
 
-  constructor(source: RecordSource, node: StepNode, topic: RepartitionTopic, plan: Plan) {
+  constructor(source: RecordSource, node: StepNode, topic: RepartitionTopic, plan: TopologyPlan) {
     const { task, step } = node;
-    const stage = plan.stageOf(step);
-    const count = plan.stageOf(topic.writer).partitions;
-    const { timeMs, writers } = decodeWriters(source.metadata, source.position ?? 0, count);
+    const stage = plan.subTopologyOf(step);
+    const count = plan.subTopologyOf(topic.writer).partitions;
+    const { timeMs, writers } = decodeUpstreamProgress(
+      source.metadata,
+      source.position ?? 0,
+      count,
+    );
     this.source = source;
     this.isTable = plan.tableTopics.has(source.topic);
     this.isLoop = plan.isLoop(stage, topic);
     this.#node = node;
-    this.#queues = new WriterQueues(source, task, writers);
+    this.#queues = new UpstreamQueues(source, task, writers);
     this.#planned = new Set(writers.slice(0, count));
     this.#startedMs = task.wallMs;
-    this.#leaseMs = RENEWALS_PER_LEASE * renewalIntervalMs(task, count, stage.partitions);
+    this.#leaseMs = RENEWALS_PER_LEASE * watermarkResendIntervalMs(task, count, stage.partitions);
     this.#timeMs = timeMs;
-    if (count > MERGED_WRITERS_MAX)
-      task.host.warn(`more than ${MERGED_WRITERS_MAX} partitions cannot be merged by time`, {
+    if (count > MERGED_UPSTREAM_TASKS_MAX)
+      task.host.warn(`more than ${MERGED_UPSTREAM_TASKS_MAX} partitions cannot be merged by time`, {
         step: source.topic,
       });
   }
@@ -67,7 +75,7 @@ export class RepartitionInput implements Input {
   }
 
   get metadata(): string {
-    return encodeWriters(this.#timeMs, this.offset, this.#queues.writers);
+    return encodeUpstreamProgress(this.#timeMs, this.offset, this.#queues.writers);
   }
 
   get reachedMs(): number {
@@ -90,7 +98,7 @@ export class RepartitionInput implements Input {
     for (let reads = 0; reads < READS_MAX; reads++) {
       const oldest = this.#oldest(isMerged);
       const first = oldest?.queue.peek();
-      let needed: Writer | undefined;
+      let needed: UpstreamTask | undefined;
       for (const writer of queues.writers) {
         if (writer.queue.size > 0 || (first && !this.#mayPrecede(writer, first, isMerged)))
           continue;
@@ -124,7 +132,7 @@ export class RepartitionInput implements Input {
   #isMerged(): boolean {
     const { writers } = this.#queues;
     for (const writer of writers) if (this.#isStillLegacy(writer)) return false;
-    return writers.length <= MERGED_WRITERS_MAX;
+    return writers.length <= MERGED_UPSTREAM_TASKS_MAX;
   }
 
   /**
@@ -132,12 +140,12 @@ export class RepartitionInput implements Input {
    * offset's metadata may predate an upgrade. So it counts only if the task confirms it, or if the
    * task stays silent for `#leaseMs` after our start.
    */
-  #isStillLegacy(writer: Writer): boolean {
+  #isStillLegacy(writer: UpstreamTask): boolean {
     if (!writer.isLegacy || !this.#planned.has(writer)) return false;
     return writer.heardMs > -Infinity || this.#node.task.wallMs - this.#startedMs > this.#leaseMs;
   }
 
-  #isAwaited(writer: Writer): boolean {
+  #isAwaited(writer: UpstreamTask): boolean {
     if (this.isLoop) return false;
     const isCurrent =
       this.#node.task.wallMs - writer.heardMs <= this.#leaseMs || this.#isStillLegacy(writer);
@@ -147,9 +155,9 @@ export class RepartitionInput implements Input {
   }
 
   /** Returns the upstream task whose next event comes first: by time if `isMerged`, and then by offset. */
-  #oldest(isMerged: boolean): Writer | undefined {
-    let oldest: Writer | undefined;
-    let least: Queued | undefined;
+  #oldest(isMerged: boolean): UpstreamTask | undefined {
+    let oldest: UpstreamTask | undefined;
+    let least: QueuedEvent | undefined;
     for (const writer of this.#queues.writers) {
       const first = writer.queue.peek();
       if (first === undefined) continue;
@@ -162,7 +170,7 @@ export class RepartitionInput implements Input {
   }
 
   /** Whether an upstream task with no queued events may still deliver one that must be processed before this one. */
-  #mayPrecede(writer: Writer, { orderMs, offset }: Queued, isMerged: boolean): boolean {
+  #mayPrecede(writer: UpstreamTask, { orderMs, offset }: QueuedEvent, isMerged: boolean): boolean {
     const position = this.#queues.positionOf(writer);
     if (!isMerged || boundOf(writer) === orderMs) return position < offset;
     if (boundOf(writer) > orderMs) return false;
@@ -170,9 +178,12 @@ export class RepartitionInput implements Input {
     return endOffset < 0 || position < endOffset || this.#isAwaited(writer);
   }
 
-  #decode(writer: Writer, { key, headers, text, message, orderMs }: Queued): Event | 'skipped' {
+  #decode(
+    writer: UpstreamTask,
+    { key, headers, text, message, orderMs }: QueuedEvent,
+  ): Event | 'skipped' {
     try {
-      if (message === undefined) throw foreignRecord();
+      if (message === undefined) throw foreignRecordError();
       const { timestamp, partitionTimeMs } = message;
       const value = decodeValue(text, message);
       const event = { key, value, timestamp, headers, partitionTimeMs, origin: undefined };
@@ -182,11 +193,12 @@ export class RepartitionInput implements Input {
       return event;
     } catch (error) {
       this.#queues.shift(writer);
-      this.#node.failed(result(key, text, 0), error);
+      this.#node.failed(resultEvent(key, text, 0), error);
       return 'skipped';
     }
   }
 }
 
 /** The earliest event time that we still expect from this upstream task. */
-const boundOf = ({ watermarkMs, reachedMs }: Writer): number => Math.max(watermarkMs, reachedMs);
+const boundOf = ({ watermarkMs, reachedMs }: UpstreamTask): number =>
+  Math.max(watermarkMs, reachedMs);

@@ -1,7 +1,7 @@
 /** What a task commits with its offset in a repartition topic. */
 import { NO_TIME } from '../operators/operator.ts';
-import { parseMetadata } from './partition-clock.ts';
-import { Writer } from './writer-queues.ts';
+import { parseOffsetMetadata } from './partition-clock.ts';
+import { UpstreamTask } from './writer-queues.ts';
 
 /** The committed metadata. Each array or string has one element for each task that writes the topic. */
 interface Stored {
@@ -23,9 +23,13 @@ interface Stored {
 /** Offset metadata longer than this is written without watermarks, to fit in `offset.metadata.max.bytes`. */
 const METADATA_LENGTH_MAX = 3_072;
 /** The most upstream tasks whose events we merge by time. Each needs an entry in the committed offset's metadata. */
-export const MERGED_WRITERS_MAX = 256;
+export const MERGED_UPSTREAM_TASKS_MAX = 256;
 
-export function encodeWriters(time: number, offset: number, writers: readonly Writer[]): string {
+export function encodeUpstreamProgress(
+  time: number,
+  offset: number,
+  writers: readonly UpstreamTask[],
+): string {
   const flags = (name: 'isCaughtUp' | 'isLegacy'): string =>
     writers.map((writer) => Number(writer[name])).join('');
   const taken = writers.map((writer) => Math.max(0, writer.taken - offset));
@@ -41,15 +45,15 @@ export function encodeWriters(time: number, offset: number, writers: readonly Wr
   return text.length <= METADATA_LENGTH_MAX ? text : JSON.stringify(needed);
 }
 
-export function decodeWriters(
+export function decodeUpstreamProgress(
   metadata: string | undefined,
   offset: number,
   count: number,
-): { readonly timeMs: number; readonly writers: Writer[] } {
-  const stored: Stored = parseMetadata(metadata);
+): { readonly timeMs: number; readonly writers: UpstreamTask[] } {
+  const stored: Stored = parseOffsetMetadata(metadata);
   const { time = NO_TIME, caughtUp = '', legacy = '1'.repeat(caughtUp.length) } = stored;
   const writers = Array.from({ length: Math.max(count, caughtUp.length) }, (_, index) => {
-    const writer = new Writer(time + ((stored.ahead ?? stored.lead)?.[index] ?? 0));
+    const writer = new UpstreamTask(time + ((stored.ahead ?? stored.lead)?.[index] ?? 0));
     writer.from = writer.taken = offset + (stored.taken?.[index] ?? 0);
     writer.isCaughtUp = caughtUp[index] === '1';
     writer.isLegacy = legacy[index] === '1';

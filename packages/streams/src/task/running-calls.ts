@@ -1,5 +1,10 @@
 /** A task's asynchronous calls of the user's functions that have not ended, for health checks. */
-import { SLOW_MS, placeText, slowCall, withWork } from '@relevo/client/internal';
+import {
+  SLOW_CALL_MS,
+  recordLocationText,
+  slowCallProblem,
+  withUnfinishedWork,
+} from '@relevo/client/internal';
 import type { Activity } from '@relevo/client/internal';
 import type { HealthProblem, TopicPartition } from '@relevo/client';
 
@@ -18,7 +23,7 @@ export interface RunningCall {
 }
 
 /** Adds the calls to `activity`. A call without an input record, as after a repartition, is located at `place`. */
-export function withCalls(
+export function withRunningCalls(
   activity: Activity,
   calls: ReadonlySet<RunningCall>,
   place: Partial<TopicPartition>,
@@ -37,10 +42,10 @@ export function withCalls(
       offset: origin.offset,
     };
     const at = { call, ...(record ?? place) };
-    if (attemptMs >= SLOW_MS && hasTimeout !== true) return slowCall(at, attemptMs);
+    if (attemptMs >= SLOW_CALL_MS && hasTimeout !== true) return slowCallProblem(at, attemptMs);
     if (failed === undefined) return [];
     const what = `${failed.attempts} attempts of ${call} in a row have failed, the last with ${failed.error}`;
-    return { cause: 'failing', message: placeText(at) + what, forMs, ...at };
+    return { cause: 'failing', message: recordLocationText(at) + what, forMs, ...at };
   });
-  return withWork(activity, oldestMs, problems);
+  return withUnfinishedWork(activity, oldestMs, problems);
 }

@@ -6,14 +6,14 @@
  */
 import { Buffer } from 'node:buffer';
 import { AssertionError, assert } from '@relevo/base/assert';
-import { unconverted } from '../codec.ts';
-import { KeptValue } from '../copy.ts';
+import { untransformedJson } from '../codec.ts';
+import { PreservedValue } from '../copy.ts';
 import { checkKeyOrder } from '../key-orders.ts';
-import { NO_TIME, withKept } from '../operators/operator.ts';
+import { NO_TIME, withPreservedValue } from '../operators/operator.ts';
 import type { Event, Operator, OperatorContext } from '../operators/operator.ts';
-import { outputOf } from '../output-format.ts';
+import { serializeOutput } from '../output-format.ts';
 import type { Store } from '../state/store.ts';
-import { CLOSED_PREFIX, Timers, timerName, timerTime } from '../state/timers.ts';
+import { CLOSED_WINDOW_PREFIX, Timers, timerName, timerTime } from '../state/timers.ts';
 import type { Step } from '../topology/graph.ts';
 import type { TaskState } from './task-state.ts';
 
@@ -45,7 +45,7 @@ export class StepNode implements OperatorContext {
     this.#state = store && {
       store,
       timers: new Timers(store),
-      closedWindows: new Timers(store, CLOSED_PREFIX),
+      closedWindows: new Timers(store, CLOSED_WINDOW_PREFIX),
     };
     this.#parents = parents;
     this.#inputs = parents.slice(0, step.inputs.length);
@@ -151,7 +151,7 @@ export class StepNode implements OperatorContext {
     );
     if (writes === undefined) return;
     // Write the late record with the current time: with its old one, retention might delete it.
-    this.task.write(writes, event.key, outputOf(unconverted(event)), {
+    this.task.write(writes, event.key, serializeOutput(untransformedJson(event)), {
       timestamp: this.task.wallMs,
       headers: [...event.headers, ['late.timestamp', Buffer.from(String(event.timestamp))]],
     });
@@ -180,9 +180,9 @@ export class StepNode implements OperatorContext {
     const dueMs = this.watermarkMs - graceMs;
     if (this.#hasTimers) {
       const isBehind =
-        !this.#fire(this.timers, dueMs) ||
-        (retentionMs !== undefined && !this.#fire(this.closedWindows, dueMs - retentionMs));
-      this.task.stepsBehind += Number(isBehind) - Number(this.#isBehind);
+        !this.#fireTimers(this.timers, dueMs) ||
+        (retentionMs !== undefined && !this.#fireTimers(this.closedWindows, dueMs - retentionMs));
+      this.task.stepsWithDueTimers += Number(isBehind) - Number(this.#isBehind);
       this.#isBehind = isBehind;
       if (isBehind) return;
     }
@@ -199,12 +199,12 @@ export class StepNode implements OperatorContext {
    * asynchronous call, the rest get copies of the original.
    */
   #fanOut(event: Event): void {
-    const kept = new KeptValue(event.value);
+    const kept = new PreservedValue(event.value);
     const { eventsInFlight } = this.task;
     for (const [index, { node, side }] of this.#children.entries()) {
       const isInUse = this.task.eventsInFlight > eventsInFlight;
       const value = index === 0 ? event.value : isInUse ? kept.copy() : kept.get();
-      node.#receive(withKept(event, value), side);
+      node.#receive(withPreservedValue(event, value), side);
     }
   }
 
@@ -219,7 +219,7 @@ export class StepNode implements OperatorContext {
   }
 
   /** Fires the timers up to `dueMs`. Returns false if it had to stop while more may be due. */
-  #fire(timers: Timers, dueMs: number): boolean {
+  #fireTimers(timers: Timers, dueMs: number): boolean {
     const { store, task } = this;
     try {
       for (let key = timers.next(dueMs); key !== undefined; key = timers.next(dueMs)) {

@@ -3,11 +3,11 @@ import { Buffer } from 'node:buffer';
 import { setMaxListeners } from 'node:events';
 import { messageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client';
-import { callError, deadLetterHeaders } from '@relevo/client/internal';
-import type { PreparedRecord, Registry, Tracing } from '@relevo/client/internal';
+import { toRelevoError, deadLetterHeaders } from '@relevo/client/internal';
+import type { PreparedRecord, SchemaRegistryClient, Tracing } from '@relevo/client/internal';
 import type { RecordInfo } from '../api.ts';
-import { unconverted } from '../codec.ts';
-import { Failure } from '../error-policy.ts';
+import { untransformedJson } from '../codec.ts';
+import { RecordFailure } from '../error-policy.ts';
 import { Counters } from '../metrics.ts';
 import { NO_HEADERS } from '../operators/operator.ts';
 import type { Event, Field, TaskContext } from '../operators/operator.ts';
@@ -31,7 +31,7 @@ export interface TopicLimits {
   readonly aheadMaxMs: number;
 }
 
-export const DEFAULT_LIMITS: TopicLimits = {
+export const DEFAULT_TOPIC_LIMITS: TopicLimits = {
   bytesMax: 1_048_588,
   needsKey: false,
   retentionMs: Infinity,
@@ -44,7 +44,7 @@ export interface TaskHost {
   /** False for a virtual clock, which stands still while tasks run, so that they must not wait for it. */
   readonly isRealTime: boolean;
   readonly tracing: Tracing | undefined;
-  readonly registry?: Registry;
+  readonly registry?: SchemaRegistryClient;
   globalStore(name: string): GlobalStore;
   wallMs(): number;
   /** A task waits for its checkpoint when it holds this many bytes of outputs and state changes. */
@@ -82,7 +82,7 @@ export class TaskState implements TaskContext, StoreOwner {
   /** Whether a checkpoint is waiting for the events in flight. */
   isDraining = false;
   /** The number of operators that still have due timers to fire. */
-  stepsBehind = 0;
+  stepsWithDueTimers = 0;
   failure: RelevoError | undefined;
   readonly #ended = new AbortController();
   #isOver = false;
@@ -133,7 +133,7 @@ export class TaskState implements TaskContext, StoreOwner {
   stop(error: unknown): void {
     if (this.isOver) return;
     this.end();
-    this.failure = callError('a task failed', error);
+    this.failure = toRelevoError('a task failed', error);
     this.host.wake();
   }
 
@@ -216,25 +216,25 @@ export class TaskState implements TaskContext, StoreOwner {
 
   failed(step: string, event: Event, cause: unknown): void {
     const failure = failureOf(step, event, cause);
-    const policy = failure.decide(this.settings);
+    const policy = failure.applyPolicy(this.settings);
     this.spans?.failed(event.origin, cause);
     if (policy instanceof RelevoError) return this.stop(policy);
     this.counters.recordsFailed++;
     const fate = policy === 'skip' ? 'skipping records that fail' : 'writing dead letters';
-    this.host.warn(fate, { step, why: failure.why }, cause);
+    this.host.warn(fate, { step, why: failure.description }, cause);
     try {
-      if (policy !== 'skip') this.#bury(policy.deadLetterTopic, step, event, failure.error);
+      if (policy !== 'skip') this.#deadLetter(policy.deadLetterTopic, step, event, failure.error);
     } catch (refusal) {
       this.stop(failure.fatal(`its dead letter cannot be written: ${messageOf(refusal)}`));
     }
   }
 
   failedAgain(step: string, event: Event, cause: unknown): void {
-    const policy = failureOf(step, event, cause).decide(this.settings);
+    const policy = failureOf(step, event, cause).applyPolicy(this.settings);
     if (policy instanceof RelevoError) this.stop(policy);
   }
 
-  #bury(topic: string, step: string, { origin, ...event }: Event, error: string): void {
+  #deadLetter(topic: string, step: string, { origin, ...event }: Event, error: string): void {
     const reason = origin
       ? deadLetterHeaders({ ...origin, error })
       : [['dead-letter.error', error] as const];
@@ -245,7 +245,7 @@ export class TaskState implements TaskContext, StoreOwner {
     ] as const;
     const { key, value, headers } = origin ?? {
       ...event,
-      value: deadLetterValue(unconverted(event)),
+      value: deadLetterValue(untransformedJson(event)),
     };
     this.write(topic, key, value, {
       timestamp: this.wallMs,
@@ -258,9 +258,12 @@ function failureOf(
   step: string,
   { key, value, timestamp, headers, origin }: Event,
   cause: unknown,
-): Failure {
+): RecordFailure {
   const { topic, partition, offset } = origin ?? {};
-  return new Failure({ step, key, value, timestamp, headers, topic, partition, offset }, cause);
+  return new RecordFailure(
+    { step, key, value, timestamp, headers, topic, partition, offset },
+    cause,
+  );
 }
 
 const lengthOf = (data: string | Uint8Array): number => data.length;

@@ -12,10 +12,10 @@ import type { LocalStore } from '../state/local-store.ts';
 import { Store } from '../state/store.ts';
 import { parentsOf } from '../topology/graph.ts';
 import type { Step } from '../topology/graph.ts';
-import type { Plan, Stage } from '../topology/plan.ts';
-import { Announcer } from './announcer.ts';
-import { SETTLE_MS } from './input.ts';
-import type { Input, RecordSource } from './input.ts';
+import type { TopologyPlan, SubTopology } from '../topology/plan.ts';
+import { WatermarkAnnouncer } from './announcer.ts';
+import { HOLD_BACK_MAX_MS } from './input.ts';
+import type { TaskInput, RecordSource } from './input.ts';
 import { RepartitionInput } from './repartition-input.ts';
 import { StepNode } from './step-node.ts';
 import { TaskState } from './task-state.ts';
@@ -23,7 +23,7 @@ import type { TaskHost } from './task-state.ts';
 import { TopicInput } from './topic-input.ts';
 
 export interface TaskParts {
-  readonly stage: Stage;
+  readonly stage: SubTopology;
   readonly partition: number;
   /** The input partitions, positioned at their committed offsets. */
   readonly sources: readonly RecordSource[];
@@ -46,25 +46,25 @@ export interface Checkpoint {
 export class Task {
   readonly state: TaskState;
   /** The task's inputs. Tables come first, so that their updates are processed before events with the same time. */
-  readonly inputs: Input[] = [];
+  readonly inputs: TaskInput[] = [];
   /** Records of input topics with a later time than this are not taken. It is set while the instance closes. */
   holdAfterMs: number = Infinity;
-  readonly #plan: Plan;
+  readonly #plan: TopologyPlan;
   readonly #nodes = new Map<Step, StepNode>();
   readonly #stores = new Map<string, Store>();
-  readonly #announcers: Announcer[] = [];
+  readonly #announcers: WatermarkAnnouncer[] = [];
   /**
    * Whether to delay table updates briefly. Stream events arrive later if they pass through a
    * repartition topic, and should not be joined with a row that is newer than they are.
    */
-  readonly #delaysRows: boolean;
+  readonly #delaysTableUpdates: boolean;
   readonly #mayOvertake: boolean;
   #checkpointed: string;
-  #lastTaken: Input | undefined;
+  #lastTaken: TaskInput | undefined;
   /** The time of the last record that `holdAfterMs` has held back. No input had an older one. */
   #heldMs = NO_TIME;
 
-  constructor(plan: Plan, parts: TaskParts, host: TaskHost) {
+  constructor(plan: TopologyPlan, parts: TaskParts, host: TaskHost) {
     this.#plan = plan;
     this.state = new TaskState(plan.graph.settings, host, parts.partition);
     for (const step of parts.stage.steps) this.#addNode(step, parts);
@@ -72,11 +72,12 @@ export class Task {
       for (const source of stage.sources) {
         if (source.kind !== 'repartition') continue;
         const writer = this.#nodes.get(source.writer);
-        if (writer) this.#announcers.push(new Announcer(writer, source, stage, plan, this.inputs));
+        if (writer)
+          this.#announcers.push(new WatermarkAnnouncer(writer, source, stage, plan, this.inputs));
       }
     }
-    this.#mayOvertake = plan.mayOvertake(parts.stage);
-    this.#delaysRows =
+    this.#mayOvertake = plan.mayReorder(parts.stage);
+    this.#delaysTableUpdates =
       host.isRealTime &&
       this.inputs.some(
         (input) => input instanceof RepartitionInput && !input.isTable && !input.isLoop,
@@ -100,9 +101,9 @@ export class Task {
   run(mayGoOn: () => boolean): boolean {
     const { state } = this;
     state.wallMs = state.host.wallMs();
-    if (state.stepsBehind > 0) for (const node of this.#nodes.values()) node.catchUp();
+    if (state.stepsWithDueTimers > 0) for (const node of this.#nodes.values()) node.catchUp();
     let hasMore: boolean;
-    do hasMore = state.hasRoom && state.stepsBehind === 0 && this.#step();
+    do hasMore = state.hasRoom && state.stepsWithDueTimers === 0 && this.#processOldestEvent();
     while (hasMore && mayGoOn());
     if (!hasMore) this.#advanceTime(NO_TIME);
     if (state.failure !== undefined) throw state.failure;
@@ -164,12 +165,12 @@ export class Task {
   }
 
   /** Processes the oldest event of all inputs. Returns false if no record can be taken now. */
-  #step(): boolean {
+  #processOldestEvent(): boolean {
     const { state, inputs } = this;
-    let oldest: Input | undefined;
+    let oldest: TaskInput | undefined;
     let oldestMs = Infinity;
     let event: Event | undefined;
-    let empty: Input[] | undefined;
+    let empty: TaskInput[] | undefined;
     let hasOnlyRows = true;
     for (const input of inputs) {
       const head = input.peek();
@@ -188,7 +189,11 @@ export class Task {
     if (oldest === undefined || event === undefined) return this.#wait();
     if (empty !== undefined)
       for (const input of empty) if (input.mayBring(oldestMs)) return this.#wait();
-    if (this.#delaysRows && hasOnlyRows && Math.abs(state.wallMs - oldestMs) < SETTLE_MS)
+    if (
+      this.#delaysTableUpdates &&
+      hasOnlyRows &&
+      Math.abs(state.wallMs - oldestMs) < HOLD_BACK_MAX_MS
+    )
       return this.#wait();
     if (oldestMs > this.holdAfterMs && oldest instanceof TopicInput) {
       this.#heldMs = oldestMs;
@@ -205,7 +210,7 @@ export class Task {
     )
       return false;
     oldest.advanceTime(oldestMs, event);
-    if (state.stepsBehind > 0) return false;
+    if (state.stepsWithDueTimers > 0) return false;
     this.#lastTaken = oldest;
     state.isEventAhead = oldest.isAhead;
     oldest.take(event);

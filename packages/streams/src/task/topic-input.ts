@@ -2,23 +2,23 @@
 import type { Buffer } from 'node:buffer';
 import { messageOf } from '@relevo/base/errors';
 import { RelevoError } from '@relevo/client';
-import { isSchemaPending, keyedPartition, withoutIds } from '@relevo/client/internal';
+import { isSchemaPending, partitionForKey, withoutSchemaIdHeaders } from '@relevo/client/internal';
 import { PartitionDeserializer } from '../deserialization.ts';
-import { NO_TIME, result, settled } from '../operators/operator.ts';
+import { NO_TIME, resultEvent, requireNonThenable } from '../operators/operator.ts';
 import type { Event } from '../operators/operator.ts';
-import { mistake, upstreamOf } from '../topology/graph.ts';
+import { topologyError, upstreamOf } from '../topology/graph.ts';
 import type { InputTopic } from '../topology/graph.ts';
-import type { Plan } from '../topology/plan.ts';
+import type { TopologyPlan } from '../topology/plan.ts';
 import { decodeFields } from '../typed-topics.ts';
-import { checkedTime } from '../values.ts';
-import { SETTLE_MS } from './input.ts';
-import type { Input, RawRecord, RecordSource } from './input.ts';
-import { AHEAD_RUN_MAX, LOOK_AHEAD, LookAhead } from './look-ahead.ts';
+import { checkedTimestamp } from '../values.ts';
+import { HOLD_BACK_MAX_MS } from './input.ts';
+import type { TaskInput, RawRecord, RecordSource } from './input.ts';
+import { OUTLIER_RUN_MAX, LOOK_AHEAD_RECORDS, LookAheadQueue } from './look-ahead.ts';
 import { PartitionClock } from './partition-clock.ts';
 import type { StepNode } from './step-node.ts';
 
 /** A report that a partition ends at `endOffset`, and has had no new record since the wall-clock time `sinceMs`. */
-export interface Quiet {
+export interface IdleReport {
   readonly endOffset: number;
   readonly sinceMs: number;
   readonly peersDelayMs: number;
@@ -39,12 +39,12 @@ const STALE_MS = 60_000;
 /** At a partition's start, timestamps this far below the median are taken as mistakes, such as seconds for ms. */
 const STALE_AT_START_MS = 365 * 86_400_000;
 
-export class TopicInput implements Input {
+export class TopicInput implements TaskInput {
   readonly source: RecordSource;
   readonly isTable: boolean;
   readonly clock: PartitionClock;
   /** A report that the partition is idle. It takes effect when the task has read up to its `endOffset`. */
-  quiet: Quiet | undefined;
+  quiet: IdleReport | undefined;
   orderMs: number = NO_TIME;
   isAhead = false;
   hasTaken = false;
@@ -52,17 +52,17 @@ export class TopicInput implements Input {
   readonly #topic: InputTopic;
   readonly #partitions: number;
   readonly #deserializer: PartitionDeserializer;
-  readonly #entries = new LookAhead<Entry>();
+  readonly #entries = new LookAheadQueue<Entry>();
   readonly #entriesMax: number;
   /** The shortest and the longest non-zero grace period among the steps that this input feeds. */
   readonly #graceMinMs: number;
   readonly #graceMaxMs: number;
   /** The lowest timestamp among the next few records. Event time follows it, so one outlier closes no window. */
-  #credibleMs = NO_TIME;
+  #lowestUpcomingMs = NO_TIME;
   #waitsForSchema = false;
 
-  constructor(source: RecordSource, node: StepNode, topic: InputTopic, plan: Plan) {
-    const stage = plan.stageOf(node.step);
+  constructor(source: RecordSource, node: StepNode, topic: InputTopic, plan: TopologyPlan) {
+    const stage = plan.subTopologyOf(node.step);
     const fed = plan.graph.steps.filter((step) => upstreamOf(step).includes(node.step));
     const graces = fed.flatMap(({ graceMs }) => graceMs || []);
     const usesTime =
@@ -80,7 +80,7 @@ export class TopicInput implements Input {
     );
     // Read ahead to detect timestamp outliers, but not with `lateness: 'plain'`. That mode must be
     // repeatable, and how many later records have already arrived differs from run to run.
-    this.#entriesMax = usesTime && lateness === 'lenient' ? LOOK_AHEAD : 1;
+    this.#entriesMax = usesTime && lateness === 'lenient' ? LOOK_AHEAD_RECORDS : 1;
     this.#graceMaxMs = Math.max(0, ...graces);
     this.#graceMinMs = Math.min(this.#graceMaxMs, ...graces);
   }
@@ -112,8 +112,11 @@ export class TopicInput implements Input {
     }
     if (first.timeMs === NO_TIME)
       first.event = { ...first.event, timestamp: Math.max(0, this.clock.timeMs) };
-    this.#judge(first.event.timestamp, first.timeMs === NO_TIME || this.#entries.isInOrder);
-    return this.#isUnsettled(first) ? undefined : first.event;
+    this.#classifyTimestamp(
+      first.event.timestamp,
+      first.timeMs === NO_TIME || this.#entries.isInOrder,
+    );
+    return this.#shouldHoldBack(first) ? undefined : first.event;
   }
 
   advanceTime(_untilMs: number, next?: Event): void {
@@ -123,30 +126,31 @@ export class TopicInput implements Input {
       if (!this.mayBring()) clock.reachEnd();
       if (quiet !== undefined && this.offset >= quiet.endOffset) {
         this.quiet = undefined;
-        if (clock.lastReadMs <= quiet.sinceMs) clock.idle(quiet.sinceMs, quiet.peersDelayMs);
+        if (clock.lastReadMs <= quiet.sinceMs)
+          clock.advanceWhileIdle(quiet.sinceMs, quiet.peersDelayMs);
       }
-    } else if (this.#credibleMs > wallMs || this.#needsPrevious(next))
-      clock.see(this.#credibleMs, wallMs);
-    else clock.raise(Math.min(this.#credibleMs, this.orderMs));
+    } else if (this.#lowestUpcomingMs > wallMs || this.#needsPrevious(next))
+      clock.observeRecord(this.#lowestUpcomingMs, wallMs);
+    else clock.advanceTo(Math.min(this.#lowestUpcomingMs, this.orderMs));
     this.#node.emitWatermark(clock.timeMs);
   }
 
   /** Whether the previous record must confirm this one's time. A partition's first has none, so a full look-ahead does. */
   #needsPrevious({ timestamp }: Event): boolean {
-    const isConfirmedStart = this.clock.timeMs === NO_TIME && this.#entries.size > AHEAD_RUN_MAX;
-    return this.#credibleMs === timestamp && !isConfirmedStart;
+    const isConfirmedStart = this.clock.timeMs === NO_TIME && this.#entries.size > OUTLIER_RUN_MAX;
+    return this.#lowestUpcomingMs === timestamp && !isConfirmedStart;
   }
 
   take({ key, value, timestamp, headers, origin, read }: Event): void {
     const { clock } = this;
     const { wallMs, counters } = this.#node.task;
-    const excessMs = timestamp - this.#credibleMs;
+    const excessMs = timestamp - this.#lowestUpcomingMs;
     if (timestamp <= wallMs) {
       if (!this.isAhead) clock.orderMs = timestamp;
       if (excessMs > 0 && excessMs <= this.#graceMinMs)
         clock.highestMs = Math.max(clock.highestMs, timestamp);
     }
-    clock.read(this.#credibleMs, wallMs);
+    clock.read(this.#lowestUpcomingMs, wallMs);
     counters.recordsRead++;
     this.#entries.shift();
     this.hasTaken = true;
@@ -174,12 +178,12 @@ export class TopicInput implements Input {
     return true;
   }
 
-  #judge(timestamp: number, isInOrder: boolean): void {
+  #classifyTimestamp(timestamp: number, isInOrder: boolean): void {
     const { timeMs, orderMs } = this.clock;
     const { wallMs } = this.#node.task;
     const entries = this.#entries;
     const previousMs = Math.max(timeMs, orderMs);
-    this.#credibleMs = timestamp;
+    this.#lowestUpcomingMs = timestamp;
     this.isAhead = false;
     if (!isInOrder && timestamp > timeMs) {
       const floorMs = Math.max(
@@ -188,17 +192,17 @@ export class TopicInput implements Input {
           ? Math.min(wallMs, entries.medianMs) - STALE_AT_START_MS
           : timeMs - this.#graceMaxMs - STALE_MS,
       );
-      this.#credibleMs = Math.min(timestamp, entries.leastMs(floorMs));
+      this.#lowestUpcomingMs = Math.min(timestamp, entries.lowestUpcomingMs(floorMs));
       this.isAhead =
-        this.#credibleMs < timestamp &&
-        ((timestamp > wallMs && this.#credibleMs <= wallMs) ||
-          entries.beginsRun(previousMs, floorMs));
+        this.#lowestUpcomingMs < timestamp &&
+        ((timestamp > wallMs && this.#lowestUpcomingMs <= wallMs) ||
+          entries.beginsOutlierRun(previousMs, floorMs));
     }
     // Choose the time by which this record is ordered among the task's inputs. If its timestamp is
     // wrongly high, a table update uses the previous record's time, and a stream event that of the
     // following records. This errs towards updating the table first, so that a join finds the row.
     if (this.isTable && (this.isAhead || timestamp > wallMs)) this.orderMs = previousMs;
-    else this.orderMs = Math.min(wallMs, this.isAhead ? this.#credibleMs : timestamp);
+    else this.orderMs = Math.min(wallMs, this.isAhead ? this.#lowestUpcomingMs : timestamp);
   }
 
   /**
@@ -206,15 +210,15 @@ export class TopicInput implements Input {
    * jumps forward but is still in the past, as when a producer replays old data. Only the following
    * records can show whether that timestamp is an outlier.
    */
-  #isUnsettled({ readMs }: Entry): boolean {
+  #shouldHoldBack({ readMs }: Entry): boolean {
     const { host, wallMs } = this.#node.task;
-    if (this.#entries.size > AHEAD_RUN_MAX || this.#entriesMax === 1 || !host.isRealTime)
+    if (this.#entries.size > OUTLIER_RUN_MAX || this.#entriesMax === 1 || !host.isRealTime)
       return false;
-    const delayMs = readMs - this.#credibleMs;
+    const delayMs = readMs - this.#lowestUpcomingMs;
     return (
-      delayMs > SETTLE_MS &&
-      delayMs < this.clock.delayMs - SETTLE_MS &&
-      Math.abs(wallMs - readMs) < SETTLE_MS
+      delayMs > HOLD_BACK_MAX_MS &&
+      delayMs < this.clock.delayMs - HOLD_BACK_MAX_MS &&
+      Math.abs(wallMs - readMs) < HOLD_BACK_MAX_MS
     );
   }
 
@@ -233,7 +237,7 @@ export class TopicInput implements Input {
       key: record.key as Buffer | null,
       value: record.value as Buffer | null,
     };
-    if (this.#topic.isKeyed && origin.key !== null) this.#checkPlace(origin.key, offset);
+    if (this.#topic.isKeyed && origin.key !== null) this.#checkKeyPartition(origin.key, offset);
     const readMs = this.#node.task.wallMs;
     try {
       const decoded = this.#eventOf(origin);
@@ -246,7 +250,7 @@ export class TopicInput implements Input {
         return undefined;
       }
       const event = {
-        ...result(origin.key && String(origin.key), origin.value, timestamp),
+        ...resultEvent(origin.key && String(origin.key), origin.value, timestamp),
         headers,
         origin,
       };
@@ -267,7 +271,7 @@ export class TopicInput implements Input {
     const { definition } = this.#topic;
     const fields = definition
       ? decodeFields(definition, origin, this.#node.task.host.registry)
-      : this.#deserializer.fieldsOf(origin);
+      : this.#deserializer.deserializeFields(origin);
     if (fields === 'pending') return fields;
     const { key, value } = fields;
     const { timestamp: extract } = this.#topic.options;
@@ -276,25 +280,28 @@ export class TopicInput implements Input {
     const timestamp =
       extract && value === null
         ? NO_TIME
-        : checkedTime('a timestamp', extract ? settled(extract(value)) : origin.timestamp);
+        : checkedTimestamp(
+            'a timestamp',
+            extract ? requireNonThenable(extract(value)) : origin.timestamp,
+          );
     return {
       key,
       value,
       timestamp,
-      headers: definition ? withoutIds(definition, origin.headers) : origin.headers,
+      headers: definition ? withoutSchemaIdHeaders(definition, origin.headers) : origin.headers,
       partitionTimeMs: NO_TIME,
       origin,
       read: fields.read,
     };
   }
 
-  #checkPlace(key: Buffer, offset: number): void {
+  #checkKeyPartition(key: Buffer, offset: number): void {
     const { topic, partition } = this.source;
-    const expected = keyedPartition(key, this.#partitions);
+    const expected = partitionForKey(key, this.#partitions);
     if (expected === partition) return;
     const message =
       `the key at offset ${offset} of ${topic}-${partition} belongs in partition ${expected}: its producer uses another hash, ` +
       `as librdkafka does by default, or partitions were added; read "${topic}" with { repartition: true }`;
-    this.#node.task.stop(mistake(message));
+    this.#node.task.stop(topologyError(message));
   }
 }

@@ -10,11 +10,11 @@ import { Fifo } from '@relevo/client/internal';
 import { NO_HEADERS, NO_TIME } from '../operators/operator.ts';
 import type { Event } from '../operators/operator.ts';
 import type { RawRecord, RecordSource } from './input.ts';
-import { decodeMessage } from './repartition-format.ts';
-import type { Announcement, EventMessage } from './repartition-format.ts';
+import { decodeRepartitionMessage } from './repartition-format.ts';
+import type { WatermarkAnnouncement, EventMessage } from './repartition-format.ts';
 import type { TaskState } from './task-state.ts';
 
-export interface Queued extends Pick<Event, 'key' | 'headers'> {
+export interface QueuedEvent extends Pick<Event, 'key' | 'headers'> {
   readonly offset: number;
   readonly orderMs: number;
   readonly bytes: number;
@@ -23,8 +23,8 @@ export interface Queued extends Pick<Event, 'key' | 'headers'> {
   readonly message: EventMessage | undefined;
 }
 
-export class Writer {
-  readonly queue: Fifo<Queued> = new Fifo();
+export class UpstreamTask {
+  readonly queue: Fifo<QueuedEvent> = new Fifo();
   bytes = 0;
   /** This upstream task's records below this offset were already read, and are skipped after a seek. */
   from = 0;
@@ -53,8 +53,8 @@ export class Writer {
 /** The estimated memory overhead of each queued event and each header, on top of its data. */
 const OVERHEAD_BYTES = 200;
 
-export class WriterQueues {
-  readonly writers: Writer[];
+export class UpstreamQueues {
+  readonly writers: UpstreamTask[];
   /** The partition's end offset when reading last reached it, or -1 if a newer record has been read since. */
   endOffset = -1;
   /** The highest time by which an event that was read is ordered. */
@@ -64,9 +64,9 @@ export class WriterQueues {
   #endAtStart: number | undefined;
   #bytes = 0;
   /** The upstream task whose records the last seek was meant to read. */
-  #sought: Writer | undefined;
+  #seekTarget: UpstreamTask | undefined;
 
-  constructor(source: RecordSource, task: TaskState, writers: Writer[]) {
+  constructor(source: RecordSource, task: TaskState, writers: UpstreamTask[]) {
     this.#source = source;
     this.#task = task;
     this.writers = writers;
@@ -80,11 +80,11 @@ export class WriterQueues {
     );
   }
 
-  positionOf({ from, isPaused }: Writer): number {
+  positionOf({ from, isPaused }: UpstreamTask): number {
     return isPaused ? from : Math.max(from, this.#source.position ?? 0);
   }
 
-  shift(writer: Writer): void {
+  shift(writer: UpstreamTask): void {
     const first = writer.queue.shift();
     if (first === undefined) return;
     writer.taken = first.offset + 1;
@@ -93,7 +93,7 @@ export class WriterQueues {
   }
 
   /** Moves towards this upstream task's next record by one read or seek. Returns false if it must await a fetch. */
-  readFor(writer: Writer): boolean {
+  readFor(writer: UpstreamTask): boolean {
     const source = this.#source;
     const record = source.peek();
     const { position = 0 } = source;
@@ -101,7 +101,7 @@ export class WriterQueues {
       this.#endAtStart = position + source.lag;
     // A seek discards the records that are already fetched. So postpone it while those records can
     // still be queued for the upstream task that needed the previous seek.
-    const isUseful = record !== undefined && this.#sought?.isPaused === false;
+    const isUseful = record !== undefined && this.#seekTarget?.isPaused === false;
     if ((writer.isPaused || writer.from > position) && !isUseful) this.#seek(writer);
     else if (record !== undefined) {
       this.#read(record);
@@ -111,12 +111,12 @@ export class WriterQueues {
     return true;
   }
 
-  #seek(sought: Writer): void {
+  #seek(sought: UpstreamTask): void {
     for (const writer of this.writers) {
       writer.from = this.positionOf(writer);
       writer.isPaused = writer.from < sought.from;
     }
-    this.#sought = sought;
+    this.#seekTarget = sought;
     this.#source.seek(sought.from);
   }
 
@@ -124,12 +124,12 @@ export class WriterQueues {
     const { offset } = record;
     if (offset >= this.endOffset) this.endOffset = -1;
     const text = record.value?.toString() ?? '';
-    const message = decodeMessage(text);
+    const message = decodeRepartitionMessage(text);
     // Treat an unparsable record as coming from upstream task 0. Then it is skipped like any other
     // record when a seek rereads it, and its error is reported only once.
-    const writer = this.#writer(message?.writer ?? 0);
+    const writer = this.#upstreamTask(message?.writer ?? 0);
     if (writer.isPaused || offset < writer.from) return;
-    if (message?.kind === 'announcement') this.#hear(writer, message, offset);
+    if (message?.kind === 'announcement') this.#applyAnnouncement(writer, message, offset);
     else if (this.#hasRoom(writer)) this.#queue(writer, record, text, message);
     else {
       writer.isPaused = true;
@@ -137,7 +137,11 @@ export class WriterQueues {
     }
   }
 
-  #hear(writer: Writer, { watermarkMs, reachedMs, isLegacy }: Announcement, offset: number): void {
+  #applyAnnouncement(
+    writer: UpstreamTask,
+    { watermarkMs, reachedMs, isLegacy }: WatermarkAnnouncement,
+    offset: number,
+  ): void {
     writer.watermarkMs = Math.max(writer.watermarkMs, watermarkMs);
     writer.isCaughtUp = reachedMs === Infinity;
     writer.reachedMs = writer.isCaughtUp ? NO_TIME : reachedMs;
@@ -145,7 +149,12 @@ export class WriterQueues {
     if (offset >= (this.#endAtStart ?? Infinity)) writer.heardMs = this.#task.wallMs;
   }
 
-  #queue(writer: Writer, record: RawRecord, text: string, message: EventMessage | undefined): void {
+  #queue(
+    writer: UpstreamTask,
+    record: RawRecord,
+    text: string,
+    message: EventMessage | undefined,
+  ): void {
     const key = record.key?.toString() ?? null;
     let bytes = OVERHEAD_BYTES + text.length + (key?.length ?? 0);
     let headers = NO_HEADERS;
@@ -170,16 +179,16 @@ export class WriterQueues {
     this.#bytes += bytes;
   }
 
-  #hasRoom({ bytes }: Writer): boolean {
+  #hasRoom({ bytes }: UpstreamTask): boolean {
     const bytesMax = this.#task.host.bytesMax();
     return this.#bytes < bytesMax || bytes < bytesMax / this.writers.length;
   }
 
-  #writer(index: number): Writer {
+  #upstreamTask(index: number): UpstreamTask {
     let writer = this.writers[index];
     // Grow the list on demand: adding partitions to an input topic adds upstream tasks.
     for (; writer === undefined; writer = this.writers[index])
-      this.writers.push(new Writer(NO_TIME));
+      this.writers.push(new UpstreamTask(NO_TIME));
     return writer;
   }
 }

@@ -3,15 +3,15 @@ import type { Topic } from '@relevo/client';
 import {
   checkFunction,
   checkMethods,
-  checkNames,
-  flag,
+  checkOptionNames,
+  checkedBoolean,
   headerInputs,
-  invalid,
+  invalidArgument,
   isTopic,
-  oneOf,
+  checkedChoice,
   retrySettings,
-  text,
-  wholeWithin,
+  checkedString,
+  checkedInteger,
 } from '@relevo/client/internal';
 import type {
   AsyncOptions,
@@ -21,19 +21,23 @@ import type {
   TableOptions,
 } from '../api.ts';
 import type { Codec } from '../codec.ts';
-import { msOf } from '../durations.ts';
-import { COUNT, aggregating, reducing } from '../operators/aggregation.ts';
+import { durationToMs } from '../durations.ts';
+import {
+  COUNT_AGGREGATION,
+  customAggregation,
+  reduceAggregation,
+} from '../operators/aggregation.ts';
 import type { Aggregation, AnyAggregator, Combine } from '../operators/aggregation.ts';
 import { mapAsync } from '../operators/map-async.ts';
 import type { AsyncHandler } from '../operators/map-async.ts';
-import { settled } from '../operators/operator.ts';
+import { requireNonThenable } from '../operators/operator.ts';
 import type { EventHandler } from '../operators/operator.ts';
-import { process, processLayout } from '../operators/process.ts';
+import { processOperator, processLayout } from '../operators/process.ts';
 import type { AnyProcessor } from '../operators/process.ts';
-import { sessions, sessionsLayout } from '../operators/sessions.ts';
-import { sink, typedSink } from '../operators/sink.ts';
+import { sessionWindowOperator, sessionsLayout } from '../operators/sessions.ts';
+import { sinkOperator, typedSinkOperator } from '../operators/sink.ts';
 import type { AnySinkOptions, TypedSinkOptions } from '../operators/sink.ts';
-import { branch, filter, flatMap, keyBy, map, pass, peek } from '../operators/stateless.ts';
+import { branch, filter, flatMap, keyBy, map, passThrough, peek } from '../operators/stateless.ts';
 import {
   globalJoin,
   joinedTables,
@@ -46,10 +50,10 @@ import type { JoinKind, RowHandler } from '../operators/tables.ts';
 import { timeWindows, timeWindowsLayout } from '../operators/time-windows.ts';
 import { WindowJoin } from '../operators/window-join.ts';
 import type { GlobalSource } from '../state/global-store.ts';
-import { hasTextKeys, nameOf, topicCodec } from '../typed-topics.ts';
+import { hasTextKeys, topicNameOf, topicCodec } from '../typed-topics.ts';
 import type { JoinWindow, SessionWindows, TimeWindows } from '../windows.ts';
-import { Flow } from './flow.ts';
-import { mistake, upstreamOf } from './graph.ts';
+import { EventFlow } from './flow.ts';
+import { topologyError, upstreamOf } from './graph.ts';
 import type { Graph, InputTopic } from './graph.ts';
 
 type WithTable = [table: TableBuilder, join: Combine, options?: { readonly name?: string }];
@@ -69,21 +73,23 @@ export function streamOf(
   source: string | Topic,
   options: StreamOptions<unknown>,
 ): StreamBuilder {
-  checkNames('stream', options, { ...SOURCE_NAMES, from: true, tombstones: true });
+  checkOptionNames('stream', options, { ...SOURCE_NAMES, from: true, tombstones: true });
   const { topic, definition, codec } = sourceOf(source, options);
   checkFunction('timestamp', options.timestamp);
-  oneOf('from', options.from ?? 'earliest', ['earliest', 'latest']);
-  flag('tombstones', options.tombstones ?? false);
+  checkedChoice('from', options.from ?? 'earliest', ['earliest', 'latest']);
+  checkedBoolean('tombstones', options.tombstones ?? false);
   const reads: InputTopic = { kind: 'input', topic, definition, options, isKeyed: false };
   // We partition by a key's text, but the producer hashed its bytes. With a key deserializer the
   // two can differ, so the stream does not count as partitioned by key.
-  const flow = new Flow(
+  const flow = new EventFlow(
     graph,
-    { label: 'read', create: pass, inputs: [], reads, codec },
+    { label: 'read', create: passThrough, inputs: [], reads, codec },
     options.key || (definition && !hasTextKeys(definition)) ? undefined : [reads],
   );
   return new StreamBuilder(
-    flag('repartition', options.repartition ?? false) ? flow.repartitioned(`${topic}-input`) : flow,
+    checkedBoolean('repartition', options.repartition ?? false)
+      ? flow.repartitioned(`${topic}-input`)
+      : flow,
   );
 }
 
@@ -92,8 +98,8 @@ export function tableOf(
   topic: string | Topic,
   options: TableOptions<unknown>,
 ): TableBuilder {
-  checkNames('table', options, { ...SOURCE_NAMES, name: true });
-  const { name = nameOf(topic), ...rest } = options;
+  checkOptionNames('table', options, { ...SOURCE_NAMES, name: true });
+  const { name = topicNameOf(topic), ...rest } = options;
   return streamOf(graph, topic, { ...rest, tombstones: true }).toTable(name);
 }
 
@@ -102,8 +108,8 @@ export class GlobalTableBuilder {
   readonly storeName: string;
 
   constructor(graph: Graph, topic: string | Topic, options: GlobalTableOptions<unknown>) {
-    checkNames('global table', options, { ...SERIALIZER_NAMES, name: true });
-    const { name = nameOf(topic) } = options;
+    checkOptionNames('global table', options, { ...SERIALIZER_NAMES, name: true });
+    const { name = topicNameOf(topic) } = options;
     this.source = { name, options, ...sourceOf(topic, options) };
     this.storeName = name;
     graph.addGlobalTable(this.source);
@@ -111,17 +117,22 @@ export class GlobalTableBuilder {
 }
 
 class Builder {
-  readonly flow: Flow;
+  readonly flow: EventFlow;
   readonly storeName: string | undefined;
 
-  constructor(flow: Flow) {
+  constructor(flow: EventFlow) {
     this.flow = flow;
     this.storeName = flow.step.store;
   }
 
   to(topic: string | Topic, options: AnySinkOptions & TypedSinkOptions = {}): void {
     const value = isTopic(topic) ? undefined : { value: true as const };
-    checkNames('call of to', options, { key: true, ...value, headers: true, timestamp: true });
+    checkOptionNames('call of to', options, {
+      key: true,
+      ...value,
+      headers: true,
+      timestamp: true,
+    });
     checkFunction('timestamp', options.timestamp);
     if (typeof options.headers !== 'function') headerInputs(options.headers ?? []);
     if (isTopic(topic)) checkFunction('key', options.key);
@@ -129,9 +140,11 @@ class Builder {
     checkMethods('value', options.value, ['serialize']);
     this.flow.next(
       'write',
-      isTopic(topic) ? typedSink(topic, options, keySourcesOf(this.flow)) : sink(topic, options),
+      isTopic(topic)
+        ? typedSinkOperator(topic, options, keySourcesOf(this.flow))
+        : sinkOperator(topic, options),
       {
-        writes: text('topic', nameOf(topic)),
+        writes: checkedString('topic', topicNameOf(topic)),
         writesTable: this instanceof TableBuilder,
       },
     );
@@ -144,24 +157,31 @@ class StreamBuilder extends Builder {
   }
 
   mapAsync(handler: AsyncHandler, options: AsyncOptions = {}): StreamBuilder {
-    checkNames('call of mapAsync', options, { concurrency: true, timeout: true, retry: true });
+    checkOptionNames('call of mapAsync', options, {
+      concurrency: true,
+      timeout: true,
+      retry: true,
+    });
     const { timeout, retry = { attempts: 1 } } = options;
     const create = mapAsync({
       handler: callable('mapAsync', handler),
-      concurrency: wholeWithin('concurrency', options.concurrency ?? 16, 1, CONCURRENCY_MAX),
-      timeoutMs: timeout === undefined ? undefined : msOf('timeout', timeout, 1, TIMEOUT_MAX_MS),
+      concurrency: checkedInteger('concurrency', options.concurrency ?? 16, 1, CONCURRENCY_MAX),
+      timeoutMs:
+        timeout === undefined ? undefined : durationToMs('timeout', timeout, 1, TIMEOUT_MAX_MS),
       ...retrySettings(retry),
     });
     return new StreamBuilder(this.flow.next('mapAsync', create, { isAsync: true }));
   }
 
   peek(handler: EventHandler): StreamBuilder {
-    return new StreamBuilder(this.flow.unchanged('peek', peek(callable('peek', handler))));
+    return new StreamBuilder(this.flow.nextUnchanged('peek', peek(callable('peek', handler))));
   }
 
   storedAs(serializer: StateSerializer<unknown>): StreamBuilder {
-    if (serializer === undefined) throw mistake('storedAs needs a serializer');
-    return new StreamBuilder(this.flow.next('storedAs', pass, { codec: codecOf(serializer) }));
+    if (serializer === undefined) throw topologyError('storedAs needs a serializer');
+    return new StreamBuilder(
+      this.flow.next('storedAs', passThrough, { codec: codecOf(serializer) }),
+    );
   }
 
   flatMap(handler: EventHandler<Iterable<unknown>>): StreamBuilder {
@@ -169,7 +189,7 @@ class StreamBuilder extends Builder {
   }
 
   filter(test: EventHandler): StreamBuilder {
-    return new StreamBuilder(this.flow.unchanged('filter', filter(callable('filter', test))));
+    return new StreamBuilder(this.flow.nextUnchanged('filter', filter(callable('filter', test))));
   }
 
   keyBy(handler: EventHandler): StreamBuilder {
@@ -179,22 +199,31 @@ class StreamBuilder extends Builder {
   branch(tests: Readonly<Record<string, EventHandler>>): Record<string, StreamBuilder> {
     const names = Object.keys(tests ?? {});
     if (names.length === 0 || names.includes('rest'))
-      throw invalid('the branches', 'an object of tests, with other names than "rest"', tests);
-    const fork = this.flow.unchanged(
+      throw invalidArgument(
+        'the branches',
+        'an object of tests, with other names than "rest"',
+        tests,
+      );
+    const fork = this.flow.nextUnchanged(
       'branch',
       branch(Object.values(tests).map((test) => callable('branch', test))),
     );
     return Object.fromEntries(
-      [...names, 'rest'].map((name) => [name, new StreamBuilder(fork.unchanged(name, pass))]),
+      [...names, 'rest'].map((name) => [
+        name,
+        new StreamBuilder(fork.nextUnchanged(name, passThrough)),
+      ]),
     );
   }
 
   merge(other: StreamBuilder): StreamBuilder {
     if (!(other instanceof StreamBuilder))
-      throw mistake('merge takes a stream; of a table, use toStream()');
+      throw topologyError('merge takes a stream; of a table, use toStream()');
     const { codec } = this.flow.step;
     const isShared = codec?.serializer === other.flow.step.codec?.serializer;
-    return new StreamBuilder(this.flow.meet(other.flow, 'merge', pass, isShared ? { codec } : {}));
+    return new StreamBuilder(
+      this.flow.combineWith(other.flow, 'merge', passThrough, isShared ? { codec } : {}),
+    );
   }
 
   groupBy(handler: EventHandler): GroupBuilder {
@@ -228,7 +257,7 @@ class StreamBuilder extends Builder {
       hasTimers: processor.onTimer !== undefined,
     };
     return new StreamBuilder(
-      this.flow.byKey(store).next('process', process(processor, codec), more),
+      this.flow.partitionedByKey(store).next('process', processOperator(processor, codec), more),
     );
   }
 
@@ -237,7 +266,7 @@ class StreamBuilder extends Builder {
     const { codec } = this.flow.step;
     return new TableBuilder(
       this.flow
-        .byKey(store)
+        .partitionedByKey(store)
         .next('table', storedTable(codec), { store, codec, layout: tableLayout(codec) }),
     );
   }
@@ -251,15 +280,15 @@ class StreamBuilder extends Builder {
     const [{ source }, keyOf, join] =
       args.length === 3 ? args : ([args[0], ownKey, args[1]] as const);
     if (!this.flow.graph.globalTables.includes(source))
-      throw mistake('streams and tables of two applications cannot be combined');
+      throw topologyError('streams and tables of two applications cannot be combined');
     const create = globalJoin(kind, source.name, callable(kind, keyOf), callable(kind, join));
     return new StreamBuilder(this.flow.next(`${kind}, global table ${source.topic}`, create));
   }
 
   #joinTable(kind: JoinKind, ...[{ flow }, join, options = {}]: WithTable): StreamBuilder {
-    checkNames('join', options, { name: true });
+    checkOptionNames('join', options, { name: true });
     const tableName = upstreamOf(flow.step).find(({ store }) => store !== undefined)?.store;
-    const keyed = this.flow.byKey(
+    const keyed = this.flow.partitionedByKey(
       options.name === undefined ? `${tableName}-join` : flow.graph.newName(options.name),
     );
     return new StreamBuilder(
@@ -269,17 +298,17 @@ class StreamBuilder extends Builder {
 
   #joinStream(kind: JoinKind, ...[name, other, window, join]: WithStream): StreamBuilder {
     if (!(other instanceof StreamBuilder) || window?.kind !== 'join') {
-      throw mistake(
+      throw topologyError(
         `${kind} takes (name, stream, within(…), function)${kind === 'outerJoin' ? '' : ' or (table, function)'}`,
       );
     }
     callable(kind, join);
     const store = this.flow.graph.newName(name);
-    const left = this.flow.byKey(`${store}-left`);
-    const right = other.flow.byKey(`${store}-right`);
+    const left = this.flow.partitionedByKey(`${store}-left`);
+    const right = other.flow.partitionedByKey(`${store}-right`);
     const more = { store, writes: window.lateTopic, graceMs: window.graceMs, hasTimers: true };
     return new StreamBuilder(
-      left.meet(
+      left.combineWith(
         right,
         `${kind}, ${window.label}`,
         (context) =>
@@ -297,8 +326,9 @@ class TableBuilder extends Builder {
 
   filter(test: RowHandler): TableBuilder {
     callable('filter', test);
-    const keep: RowHandler = (value, row) => (settled(test(value, row)) ? value : undefined);
-    return new TableBuilder(this.flow.unchanged('filter', mappedTable(keep)));
+    const keep: RowHandler = (value, row) =>
+      requireNonThenable(test(value, row)) ? value : undefined;
+    return new TableBuilder(this.flow.nextUnchanged('filter', mappedTable(keep)));
   }
 
   join(other: TableBuilder, join: Combine): TableBuilder {
@@ -319,23 +349,25 @@ class TableBuilder extends Builder {
 
   #join(kind: JoinKind, other: TableBuilder, join: Combine): TableBuilder {
     if (other instanceof GlobalTableBuilder)
-      throw mistake('only a stream can be joined with a global table; use toStream()');
+      throw topologyError('only a stream can be joined with a global table; use toStream()');
     if (!(other instanceof TableBuilder))
-      throw mistake(`${kind} of a table takes a table; with a stream, write stream.join(table, …)`);
+      throw topologyError(
+        `${kind} of a table takes a table; with a stream, write stream.join(table, …)`,
+      );
     const isSelfJoin = upstreamOf(this.flow.step).some(
       (step) => step.store !== undefined && upstreamOf(other.flow.step).includes(step),
     );
     return new TableBuilder(
-      this.flow.meet(other.flow, kind, joinedTables(kind, callable(kind, join), isSelfJoin)),
+      this.flow.combineWith(other.flow, kind, joinedTables(kind, callable(kind, join), isSelfJoin)),
     );
   }
 }
 
 class GroupBuilder {
-  readonly #flow: Flow;
+  readonly #flow: EventFlow;
   readonly #windows: TimeWindows | SessionWindows | undefined;
 
-  constructor(flow: Flow, windows?: TimeWindows | SessionWindows) {
+  constructor(flow: EventFlow, windows?: TimeWindows | SessionWindows) {
     this.#flow = flow;
     this.#windows = windows;
   }
@@ -343,11 +375,11 @@ class GroupBuilder {
   window(windows: TimeWindows | SessionWindows): GroupBuilder {
     if (windows?.kind === 'time' || windows?.kind === 'session')
       return new GroupBuilder(this.#flow, windows);
-    throw invalid('a window', 'tumbling(…), hopping(…) or session(…)', windows);
+    throw invalidArgument('a window', 'tumbling(…), hopping(…) or session(…)', windows);
   }
 
   count(name: string): Builder {
-    return this.#aggregate(name, COUNT);
+    return this.#aggregate(name, COUNT_AGGREGATION);
   }
 
   reduce(name: string, reduce: Combine): Builder {
@@ -355,7 +387,10 @@ class GroupBuilder {
     const { codec } = this.#flow.step;
     // Store the aggregate with a serializer only if the user set one with `storedAs`. The default
     // would store the input record's original bytes, and lose changes that `reduce` makes in place.
-    return this.#aggregate(name, reducing(reduce, codec?.kind === 'storedAs' ? codec : undefined));
+    return this.#aggregate(
+      name,
+      reduceAggregation(reduce, codec?.kind === 'storedAs' ? codec : undefined),
+    );
   }
 
   aggregate(name: string, aggregator: AnyAggregator): Builder {
@@ -365,16 +400,16 @@ class GroupBuilder {
         : (['initial', 'add'] as const);
     for (const method of methods)
       callable(`"${method}" of aggregate(name, { … })`, aggregator?.[method]);
-    return this.#aggregate(name, aggregating(aggregator, codecOf(aggregator.storedAs)));
+    return this.#aggregate(name, customAggregation(aggregator, codecOf(aggregator.storedAs)));
   }
 
   #aggregate(name: string, aggregation: Aggregation): Builder {
     const windows = this.#windows;
     const { codec } = aggregation;
     const store = this.#flow.graph.newName(name);
-    const keyed = this.#flow.byKey(
+    const keyed = this.#flow.partitionedByKey(
       store,
-      aggregation !== COUNT || windows?.lateTopic !== undefined,
+      aggregation !== COUNT_AGGREGATION || windows?.lateTopic !== undefined,
     );
     if (windows === undefined)
       return new TableBuilder(
@@ -387,7 +422,7 @@ class GroupBuilder {
     const [create, layout] =
       windows.kind === 'time'
         ? [timeWindows(windows, aggregation), timeWindowsLayout(windows, codec)]
-        : [sessions(windows, aggregation), sessionsLayout(windows, codec)];
+        : [sessionWindowOperator(windows, aggregation), sessionsLayout(windows, codec)];
     return new StreamBuilder(
       keyed.next(
         `${aggregation.label}, ${windows.label}${windows.isFinal ? '' : ', running'}`,
@@ -411,7 +446,7 @@ const isWithGlobal = (args: JoinArguments): args is WithGlobal =>
   args[0] instanceof GlobalTableBuilder;
 
 /** Lists the input topic definitions that a stream's keys come from. Computed or untyped keys give undefined. */
-const keySourcesOf = ({ step }: Flow): (Topic | undefined)[] =>
+const keySourcesOf = ({ step }: EventFlow): (Topic | undefined)[] =>
   upstreamOf(step, ({ inputs, changesKeys }) => (changesKeys ? [] : inputs)).flatMap(
     ({ reads, changesKeys }) =>
       reads?.kind === 'input' ? [reads.definition] : changesKeys ? [undefined] : [],
@@ -429,9 +464,11 @@ function sourceOf(
   options: GlobalTableOptions<unknown>,
 ): Pick<GlobalSource, 'topic' | 'definition' | 'codec'> {
   const codec = sourceCodec(options);
-  if (!isTopic(topic)) return { topic: text('topic', topic), codec };
+  if (!isTopic(topic)) return { topic: checkedString('topic', topic), codec };
   if (options.key || options.value)
-    throw mistake('a defined topic says how it is read, so leave out the options key and value');
+    throw topologyError(
+      'a defined topic says how it is read, so leave out the options key and value',
+    );
   return { topic: topic.name, definition: topic, codec: codec ?? topicCodec(topic) };
 }
 
@@ -443,5 +480,5 @@ function sourceCodec({ key, value, storedAs }: GlobalTableOptions<unknown>): Cod
 
 function callable<Handler>(step: string, handler: Handler): Handler {
   if (typeof handler === 'function') return handler;
-  throw mistake(`${step} needs a function, but got ${typeof handler}`);
+  throw topologyError(`${step} needs a function, but got ${typeof handler}`);
 }

@@ -2,7 +2,7 @@
 import type { StoredStore, StoredTopology } from '@relevo/domain/stream-topology';
 
 /** Returns a message for each incompatible change, which says what has changed and what to do. */
-export function conflicts(
+export function topologyConflicts(
   stored: StoredTopology,
   next: StoredTopology,
   retired: readonly string[],

@@ -9,7 +9,7 @@ import type { StoredStep, StoredTopology } from '@relevo/domain/stream-topology'
 type Steps = readonly StoredStep[];
 type Direction = 'before' | 'after';
 
-export interface Crossing {
+export interface UnsafeRepartition {
   /** The repartition topic whose records must not pass from one topology to the other. */
   readonly topic: string;
   readonly what: string;
@@ -22,11 +22,11 @@ const CHANGES_VALUES = new Set(['map', 'mapAsync', 'flatMap']);
 const NEUTRAL = new Set(['peek', 'storedAs']);
 
 /** Lists the repartition topics whose records would give the results of neither topology. */
-export function crossings(old: Steps, next: Steps): Crossing[] {
+export function unsafeRepartitions(old: Steps, next: Steps): UnsafeRepartition[] {
   return next.flatMap(({ label, writes: topic }, at) => {
     const oldAt = old.findIndex((step) => step.label === label && step.writes === topic);
     if (label !== 'repartition' || topic === undefined || oldAt < 0) return [];
-    const [was, is] = [new Place(old, oldAt), new Place(next, at)];
+    const [was, is] = [new StepPosition(old, oldAt), new StepPosition(next, at)];
     const moved =
       movedSteps(was, is, (place) => place.steps('before'))[0] ??
       movedSteps(was, is, (place) => place.targetsBeside())[0];
@@ -38,12 +38,14 @@ export function crossings(old: Steps, next: Steps): Crossing[] {
 }
 
 /** Returns a message for each store whose values would pass a step twice, or never. */
-export function storeCrossings(stored: StoredTopology, next: StoredTopology): string[] {
+export function unsafeStoreChanges(stored: StoredTopology, next: StoredTopology): string[] {
   return next.steps.flatMap(({ label, store }, at) => {
     const oldAt = stored.steps.findIndex((step) => step.store === store);
     if (store === undefined || oldAt < 0 || !KEEPS_VALUES.test(label)) return [];
-    const [moved] = movedSteps(new Place(stored.steps, oldAt), new Place(next.steps, at), (place) =>
-      place.steps('before').filter((step) => CHANGES_VALUES.has(step.label)),
+    const [moved] = movedSteps(
+      new StepPosition(stored.steps, oldAt),
+      new StepPosition(next.steps, at),
+      (place) => place.steps('before').filter((step) => CHANGES_VALUES.has(step.label)),
     );
     if (moved === undefined) return [];
     return `${moved} has moved across the store "${store}", whose values would pass it twice or never: undo that, or start the store empty under a new name, with retired: ['${store}']. If you have removed one step and added another, deploy these changes one after the other`;
@@ -51,7 +53,11 @@ export function storeCrossings(stored: StoredTopology, next: StoredTopology): st
 }
 
 /** Names the steps that have become more frequent after a place and rarer on its other side, or the reverse. */
-function movedSteps(was: Place, is: Place, otherSide: (place: Place) => Steps): string[] {
+function movedSteps(
+  was: StepPosition,
+  is: StepPosition,
+  otherSide: (place: StepPosition) => Steps,
+): string[] {
   const [oldOther, newOther] = [otherSide(was), otherSide(is)];
   const [oldAfter, newAfter] = [was.steps('after'), is.steps('after')];
   return [...oldOther, ...newOther].map(nameOf).filter((name) => {
@@ -67,7 +73,7 @@ function nameOf({ label, reads, writes, store }: StoredStep): string {
 }
 
 /** One step of a topology, from which the other steps lie before, after or beside. */
-class Place {
+class StepPosition {
   readonly #steps: Steps;
   readonly #at: number;
   /** The neighbours of each step. The writer of a repartition topic is a neighbour of its reader. */

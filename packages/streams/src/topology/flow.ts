@@ -3,39 +3,49 @@ import type { CreateOperator } from '../operators/operator.ts';
 import { readRepartitioned, repartition } from '../operators/stateless.ts';
 import type { Graph, InputTopic, Step } from './graph.ts';
 
-export class Flow {
+export class EventFlow {
   readonly graph: Graph;
   readonly step: Step;
   /** The input topics whose partitioning these events still have. Undefined if a step has changed their keys. */
-  readonly #placedBy: readonly InputTopic[] | undefined;
+  readonly #partitionedLike: readonly InputTopic[] | undefined;
 
   constructor(graph: Graph, step: Step, placedBy: readonly InputTopic[] | undefined) {
     this.graph = graph;
     this.step = graph.add(step);
-    this.#placedBy = placedBy;
+    this.#partitionedLike = placedBy;
   }
 
   /** Adds a step that keeps the keys. */
-  next(label: string, create: CreateOperator, more: Partial<Step> = {}): Flow {
-    return new Flow(this.graph, { label, create, inputs: [this.step], ...more }, this.#placedBy);
+  next(label: string, create: CreateOperator, more: Partial<Step> = {}): EventFlow {
+    return new EventFlow(
+      this.graph,
+      { label, create, inputs: [this.step], ...more },
+      this.#partitionedLike,
+    );
   }
 
   /** Adds a step that keeps the keys and the values. */
-  unchanged(label: string, create: CreateOperator): Flow {
+  nextUnchanged(label: string, create: CreateOperator): EventFlow {
     return this.next(label, create, { codec: this.step.codec });
   }
 
-  rekeyed(label: string, create: CreateOperator): Flow {
-    return new Flow(
+  rekeyed(label: string, create: CreateOperator): EventFlow {
+    return new EventFlow(
       this.graph,
       { label, create, inputs: [this.step], changesKeys: true, codec: this.step.codec },
       undefined,
     );
   }
 
-  meet(other: Flow, label: string, create: CreateOperator, more: Partial<Step> = {}): Flow {
-    const placedBy = this.#placedBy && other.#placedBy && [...this.#placedBy, ...other.#placedBy];
-    return new Flow(
+  combineWith(
+    other: EventFlow,
+    label: string,
+    create: CreateOperator,
+    more: Partial<Step> = {},
+  ): EventFlow {
+    const placedBy = this.#partitionedLike &&
+      other.#partitionedLike && [...this.#partitionedLike, ...other.#partitionedLike];
+    return new EventFlow(
       this.graph,
       { label, create, inputs: [this.step, other.step], ...more },
       placedBy,
@@ -43,19 +53,19 @@ export class Flow {
   }
 
   /** Ensures that events are partitioned by key. If keys have changed, it adds a repartition topic called `name`. */
-  byKey(name: string, needsValues = true): Flow {
-    if (this.#placedBy === undefined) return this.repartitioned(name, needsValues);
-    for (const source of this.#placedBy) source.isKeyed = true;
+  partitionedByKey(name: string, needsValues = true): EventFlow {
+    if (this.#partitionedLike === undefined) return this.repartitioned(name, needsValues);
+    for (const source of this.#partitionedLike) source.isKeyed = true;
     return this;
   }
 
-  repartitioned(name: string, needsValues = true): Flow {
+  repartitioned(name: string, needsValues = true): EventFlow {
     const topic = this.graph.internalTopic(name, 'repartition');
     const { codec } = this.step;
     const { step: writer } = this.next('repartition', repartition(topic, needsValues, codec), {
       writes: topic,
     });
-    return new Flow(
+    return new EventFlow(
       this.graph,
       {
         label: 'read',

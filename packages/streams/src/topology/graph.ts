@@ -2,7 +2,7 @@
 import { isTopicName } from '@relevo/base/topic-name';
 import { RelevoError } from '@relevo/client';
 import type { Topic } from '@relevo/client';
-import { invalid } from '@relevo/client/internal';
+import { invalidArgument } from '@relevo/client/internal';
 import { TOPOLOGY_SUFFIX } from '@relevo/domain/stream-topology';
 import type { StoredStep } from '@relevo/domain/stream-topology';
 import type { StreamOptions } from '../api.ts';
@@ -52,7 +52,7 @@ export interface RepartitionTopic {
   readonly writer: Step;
 }
 
-export const mistake = (message: string): RelevoError =>
+export const topologyError = (message: string): RelevoError =>
   new RelevoError('INVALID_ARGUMENT', message);
 
 export const parentsOf = ({ inputs, table }: Step): readonly Step[] =>
@@ -101,14 +101,14 @@ export class Graph {
 
   newName(name: string): string {
     if (typeof name !== 'string' || !/^[\w.-]{1,120}$/.test(name))
-      throw invalid('the name of a step', 'up to 120 letters, digits and . _ -', name);
+      throw invalidArgument('the name of a step', 'up to 120 letters, digits and . _ -', name);
     if (
       this.steps.some(({ store }) => store === name) ||
       this.globalTables.some((table) => table.name === name)
     )
-      throw mistake(`two steps have the name "${name}"; give each its own`);
+      throw topologyError(`two steps have the name "${name}"; give each its own`);
     if (this.settings.retired.includes(name))
-      throw mistake(`the name "${name}" is in use, so take it out of the option retired`);
+      throw topologyError(`the name "${name}" is in use, so take it out of the option retired`);
     return name;
   }
 
@@ -116,9 +116,9 @@ export class Graph {
     const { reads, writes } = step;
     this.#checkAddition([reads?.topic, writes]);
     if (!parentsOf(step).every((parent) => this.steps.includes(parent)))
-      throw mistake('streams and tables of two applications cannot be combined');
+      throw topologyError('streams and tables of two applications cannot be combined');
     if (reads && this.steps.some((other) => other.reads?.topic === reads.topic)) {
-      throw mistake(
+      throw topologyError(
         reads.kind === 'input'
           ? `topic "${reads.topic}" is read twice; keep the first stream or table in a variable, and use that again`
           : `two steps need the topic "${reads.topic}"; give one another name, as in join(table, f, { name })`,
@@ -149,10 +149,10 @@ export class Graph {
 
   #checkAddition(topics: readonly (string | undefined)[]): void {
     if (this.isFrozen)
-      throw mistake('the application has started; add all steps before run or testDriver');
+      throw topologyError('the application has started; add all steps before run or testDriver');
     for (const topic of topics) {
       if (topic !== undefined && !isTopicName(topic))
-        throw invalid('a topic', 'up to 249 letters, digits and . _ -', topic);
+        throw invalidArgument('a topic', 'up to 249 letters, digits and . _ -', topic);
     }
   }
 }

@@ -5,10 +5,10 @@
 import { assert } from '@relevo/base/assert';
 import { RelevoError } from '@relevo/client';
 import type { StoredTopology } from '@relevo/domain/stream-topology';
-import { inputTopicsOf, mistake, parentsOf, upstreamOf } from './graph.ts';
+import { inputTopicsOf, topologyError, parentsOf, upstreamOf } from './graph.ts';
 import type { Graph, Source, Step } from './graph.ts';
 
-export interface Stage {
+export interface SubTopology {
   readonly steps: readonly Step[];
   readonly sources: readonly Source[];
   readonly changelogs: readonly string[];
@@ -23,9 +23,9 @@ export interface PlannedTopic {
 /** Returns a topic's partition count, or undefined if the topic does not exist. */
 type PartitionsOf = (topic: string) => number | undefined;
 
-export class Plan {
+export class TopologyPlan {
   readonly graph: Graph;
-  readonly stages: Stage[] = [];
+  readonly stages: SubTopology[] = [];
   readonly topics: Map<string, PlannedTopic> = new Map();
   /** Maps each topic that feeds a window or timer to all input topics that feed that same window or timer. */
   readonly timePeers: Map<string, ReadonlySet<string>> = new Map();
@@ -37,16 +37,16 @@ export class Plan {
   /** Throws if an input topic is missing, or if joined or merged topics have different partition counts. */
   constructor(graph: Graph, partitionsOf: PartitionsOf) {
     if (graph.steps.length === 0)
-      throw mistake('the application has no steps; begin with app.stream or app.table');
+      throw topologyError('the application has no steps; begin with app.stream or app.table');
     graph.isFrozen = true;
     this.graph = graph;
-    for (const steps of connected(graph.steps)) this.#addStage(steps, partitionsOf);
+    for (const steps of connected(graph.steps)) this.#addSubTopology(steps, partitionsOf);
     for (const { topic } of graph.globalTables)
       if (!this.topics.has(topic))
         this.globalPartitions.set(topic, commonCount([topic], partitionsOf));
     for (const topic of graph.settings.deadLetterTopics) {
       if (inputTopicsOf(graph.steps).includes(topic))
-        throw mistake(`deadLetterTopic must not be "${topic}", which the application reads`);
+        throw topologyError(`deadLetterTopic must not be "${topic}", which the application reads`);
       this.topics.set(topic, { role: 'output', partitions: partitionsOf(topic) ?? 1 });
     }
     for (const step of graph.steps.filter(({ hasTimers }) => hasTimers)) {
@@ -62,18 +62,18 @@ export class Plan {
     );
   }
 
-  stageOf(step: Step): Stage {
+  subTopologyOf(step: Step): SubTopology {
     const stage = this.stages.find(({ steps }) => steps.includes(step));
     assert(stage !== undefined, 'each step is in a stage');
     return stage;
   }
 
   /** Whether the sub-topology's own output flows back into its input `source`, through repartition topics. */
-  isLoop(stage: Stage, source: Source): boolean {
+  isLoop(stage: SubTopology, source: Source): boolean {
     const sources = new Set([source]);
     for (const each of sources) {
       if (each.kind === 'input') continue;
-      const writer = this.stageOf(each.writer);
+      const writer = this.subTopologyOf(each.writer);
       if (writer === stage) return true;
       for (const earlier of writer.sources) sources.add(earlier);
     }
@@ -81,7 +81,7 @@ export class Plan {
   }
 
   /** Whether events could reach a stateful operator out of order, as a `mapAsync` stream merges with a faster one. */
-  mayOvertake(stage: Stage): boolean {
+  mayReorder(stage: SubTopology): boolean {
     return this.graph.steps
       .filter(
         ({ store, table, graceMs }) => (store ?? table) !== undefined && graceMs === undefined,
@@ -103,7 +103,7 @@ export class Plan {
         name: step.store,
         kind: step.label,
         changelog,
-        partitions: this.stageOf(step).partitions,
+        partitions: this.subTopologyOf(step).partitions,
         sources,
         origin: step.inputs.map(originOf).join(' and '),
         hasTimers: step.hasTimers,
@@ -115,7 +115,7 @@ export class Plan {
     return { version: 1, id: graph.settings.id, steps: graph.describe(), stores, internalTopics };
   }
 
-  #addStage(steps: readonly Step[], partitionsOf: PartitionsOf): void {
+  #addSubTopology(steps: readonly Step[], partitionsOf: PartitionsOf): void {
     const sources = steps.flatMap(({ reads }) => reads ?? []);
     const changelogs = steps.flatMap(({ store }) =>
       store === undefined ? [] : this.graph.internalTopic(store, 'changelog'),
@@ -159,7 +159,7 @@ function commonCount(topics: readonly string[], partitionsOf: PartitionsOf): num
   const counts = topics.map(partitionsOf);
   if (new Set(counts).size === 1) return counts[0];
   const listed = topics.map((topic, index) => `"${topic}" has ${counts[index]}`).join(', ');
-  throw mistake(
+  throw topologyError(
     `topics that are joined or merged need equally many partitions, but ${listed}; read the smaller ones with { repartition: true }`,
   );
 }

@@ -16,7 +16,7 @@ export function knownVersion(
   return versionsOf(stored).find((version) => version.hash === hash);
 }
 
-export function successor(stored: StoredTopology, next: StoredTopology): StoredTopology {
+export function nextStoredTopology(stored: StoredTopology, next: StoredTopology): StoredTopology {
   const versions = versionsOf(stored);
   const version = knownVersion(stored, next) ?? {
     hash: hashOf(next),

@@ -1,5 +1,5 @@
 /** Random input: the records of all topics, in the order in which they are written. */
-import { keyedPartition } from '@relevo/client/internal';
+import { partitionForKey } from '@relevo/client/internal';
 import type { Prng } from '@relevo/simulation/prng';
 
 export interface Item {
@@ -49,7 +49,7 @@ export function randomHistory(
   while (history.length < RECORDS) {
     const topic = random.pick(['in', ...topics]);
     const key = `k${below(random, KEYS)}`;
-    const partition = `${topic}-${keyedPartition(key, partitions)}`;
+    const partition = `${topic}-${partitionForKey(key, partitions)}`;
     if ((owed.get(partition) ?? 0) <= 0 && random.chance(0.04)) {
       // Being a little ahead is a kind of disorder.
       const errorsMs = [...(hasDisorder ? [3_000, 15_000, 90_000] : []), 3_000_000, 86_400_000];
@@ -74,7 +74,7 @@ export function lateHistory(
   let wallMs = START_MS;
   return Array.from({ length: RECORDS }, () => {
     const [topic, key] = [random.pick(['in', 'in', ...topics]), `k${below(random, KEYS)}`];
-    const partition = `${topic}-${keyedPartition(key, partitions)}`;
+    const partition = `${topic}-${partitionForKey(key, partitions)}`;
     wallMs += 1 + below(random, gapMaxMs);
     const sentMs = wallMs - below(random, random.pick([-2_000, 0, 30_000, 150_000, 300_000]));
     const timestamp = sentMs - (sentMs % random.pick([1, 1_000]));

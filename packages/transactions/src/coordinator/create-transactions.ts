@@ -1,27 +1,27 @@
 import { brokerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import { limitedLogger } from '@relevo/base/limited-logger';
+import { rateLimitedLogger } from '@relevo/base/limited-logger';
 import { TRANSACTIONS_LEVEL } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
-import { labelOf } from '@relevo/controller/metadata/topic-image';
+import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import type {
-  MarkerOrder,
+  WriteMarkersRequest,
   TransactionCalls,
 } from '@relevo/coordination/transactions/transaction-calls';
 import { TransactionShard } from '@relevo/coordination/transactions/transaction-shard';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
-import type { Component } from '@relevo/node/component';
+import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { Coordinators } from '@relevo/node/coordinators/coordinators';
 import type { CoordinatorsDeps } from '@relevo/node/coordinators/coordinators';
-import type { OrderedMarker } from '@relevo/node/peers/calls/transactions';
-import { TRANSACTION_SHARDS, WRITE_MARKER } from '@relevo/node/peers/calls/transactions';
+import type { WriteMarkerRequest } from '@relevo/node/peers/calls/transactions';
+import { TRANSACTION_SHARD_CALL, WRITE_MARKER } from '@relevo/node/peers/calls/transactions';
 import { MarkerSender } from './marker-sender.ts';
 import { MarkerWriter } from './marker-writer.ts';
 import type { MarkerWriterDeps } from './marker-writer.ts';
 import type { TransactionCoordinators } from './transaction-coordinators.ts';
 import { TransactionMonitor } from './transaction-monitor.ts';
-import { UncleanElections } from './unclean-elections.ts';
+import { UncleanElectionTracker } from './unclean-elections.ts';
 
 /** The estimated memory of each partition in an `addPartitions` call that waits for its answer. */
 const PARTITION_BYTES = 100;
@@ -29,30 +29,30 @@ const PARTITION_BYTES = 100;
 export interface RunningTransactions {
   readonly coordinators: TransactionCoordinators;
   readonly markerWriter: MarkerWriter;
-  readonly component: Component;
+  readonly component: NodeComponent;
 }
 
-export function createTransactions(
+export function createTransactionCoordinators(
   config: NodeConfig,
   deps: CoordinatorsDeps & Pick<MarkerWriterDeps, 'groups'>,
 ): RunningTransactions {
-  const uncleanElections = new UncleanElections(deps.clock);
+  const uncleanElections = new UncleanElectionTracker(deps.clock);
   const coordinators = createCoordinators(config, deps, uncleanElections, (order, shard) =>
     sender.send(order, shard),
   );
   const markerWriter = new MarkerWriter(deps);
   const sender: MarkerSender = new MarkerSender({
     ...deps,
-    logger: limitedLogger(deps),
-    writeMarker: deps.brokerCalls.define(WRITE_MARKER, (ordered: OrderedMarker) =>
-      markerWriter.writeOrdered(ordered),
+    logger: rateLimitedLogger(deps),
+    writeMarker: deps.brokerCalls.define(WRITE_MARKER, (ordered: WriteMarkerRequest) =>
+      markerWriter.writeForCoordinator(ordered),
     ),
     coordinatorEpoch: (partition) =>
       deps.partitions.led({ topicId: coordinators.topic?.id ?? '', partition })?.leaderEpoch,
     report: (shard, order) => coordinators.callShard(shard, 'markersWritten', order),
   });
   const monitor = new TransactionMonitor({ ...deps, coordinators }, config['transaction.stall.ms']);
-  const component: Component = {
+  const component: NodeComponent = {
     name: 'coordinators of transactions',
     start: () => monitor.start(),
     imageChanged: (delta) => uncleanElections.imageChanged(delta),
@@ -68,8 +68,8 @@ export function createTransactions(
 function createCoordinators(
   config: NodeConfig,
   deps: CoordinatorsDeps,
-  uncleanElections: UncleanElections,
-  notify: (order: MarkerOrder, shard: number) => void,
+  uncleanElections: UncleanElectionTracker,
+  notify: (order: WriteMarkersRequest, shard: number) => void,
 ): TransactionCoordinators {
   const settings = {
     timeoutMaxMs: config['transaction.max.timeout.ms'],
@@ -77,8 +77,8 @@ function createCoordinators(
     idsMax: config['transactional.ids.per.partition.max'],
   };
   let lastOrderId = 0;
-  return new Coordinators<TransactionCalls, MarkerOrder>(deps, {
-    call: TRANSACTION_SHARDS,
+  return new Coordinators<TransactionCalls, WriteMarkersRequest>(deps, {
+    call: TRANSACTION_SHARD_CALL,
     brokerId: brokerId(config['node.id']),
     level: TRANSACTIONS_LEVEL,
     partitions: config['transaction.state.log.num.partitions'],
@@ -94,10 +94,10 @@ function createCoordinators(
         topicOf: (topicId, partition) => topicOf(deps.image(), topicId, partition),
         nameOf: (storageName) => {
           const topic = deps.image().topicsByStorageName.get(storageName);
-          return topic === undefined ? storageName : labelOf(topic);
+          return topic === undefined ? storageName : topicLabelOf(topic);
         },
         newOrderId: () => ++lastOrderId,
-        mayHaveLostRecords: (open) => uncleanElections.haveTouched(open),
+        mayHaveLostRecords: (open) => uncleanElections.affectsTransaction(open),
       }),
     notify,
     sizeOf: ({ kind, request }) =>

@@ -3,7 +3,7 @@
  * partitions of a transaction get their marker at the same time. Each write is retried until the
  * marker is committed, its topic is permanently deleted, or this broker is no longer the
  * transaction's coordinator. A new coordinator sends the markers again. At most one request for
- * markers (`MarkerOrder`) is active for each transactional id.
+ * markers (`WriteMarkersRequest`) is active for each transactional id.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { NO_BROKER, partitionName } from '@relevo/base/ids';
@@ -12,11 +12,11 @@ import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { whyNoLeader } from '@relevo/controller/leaders/no-leader';
-import { labelOf } from '@relevo/controller/metadata/topic-image';
+import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import type { BumpCause } from '@relevo/coordination/transactions/transaction';
-import type { MarkerOrder } from '@relevo/coordination/transactions/transaction-calls';
+import type { WriteMarkersRequest } from '@relevo/coordination/transactions/transaction-calls';
 import type { BrokerCall } from '@relevo/node/peers/broker-calls';
-import type { OrderedMarker } from '@relevo/node/peers/calls/transactions';
+import type { WriteMarkerRequest } from '@relevo/node/peers/calls/transactions';
 import { MARKER_TIMEOUT_MS } from './marker-writer.ts';
 
 /**
@@ -29,15 +29,15 @@ const WARN_AFTER_ATTEMPTS = 30;
 
 export interface MarkerSenderDeps extends Pick<Ports, 'timers' | 'random' | 'logger' | 'metrics'> {
   readonly image: () => ClusterImage;
-  readonly writeMarker: BrokerCall<OrderedMarker, void>;
+  readonly writeMarker: BrokerCall<WriteMarkerRequest, void>;
   /** The leader epoch of a partition of `__transaction_state`; undefined: this broker does not lead it. */
   readonly coordinatorEpoch: (shard: number) => number | undefined;
   /** Tells the transaction coordinator that all markers of a transaction are written. */
-  readonly report: (shard: number, order: MarkerOrder) => Promise<void>;
+  readonly report: (shard: number, order: WriteMarkersRequest) => Promise<void>;
 }
 
 interface Job {
-  readonly order: MarkerOrder;
+  readonly order: WriteMarkersRequest;
   readonly shard: number;
   readonly coordinatorEpoch: number;
 }
@@ -72,7 +72,7 @@ export class MarkerSender {
    * Starts sending the markers of a transaction, unless they are being sent already. `shard` is the
    * partition of `__transaction_state` in which its outcome is committed.
    */
-  send(order: MarkerOrder, shard: number): void {
+  send(order: WriteMarkersRequest, shard: number): void {
     const coordinatorEpoch = this.#deps.coordinatorEpoch(shard);
     if (coordinatorEpoch === undefined) return;
     if (this.#jobs.get(order.transactionalId)?.order.orderId === order.orderId) return;
@@ -109,7 +109,7 @@ export class MarkerSender {
     if (topic === undefined || known === undefined) return;
     const { leader, leaderEpoch } = known;
     if (leader === NO_BROKER) {
-      const message = `${partitionName(labelOf(topic), partition)} has no leader: ${whyNoLeader(known)}`;
+      const message = `${partitionName(topicLabelOf(topic), partition)} has no leader: ${whyNoLeader(known)}`;
       throw new ApiError('LEADER_NOT_AVAILABLE', message);
     }
     const { orderId, producerId, producerEpoch, result, version: transactionVersion } = order;
@@ -157,7 +157,7 @@ export class MarkerSender {
     );
   }
 
-  #count({ transactionalId, producerId, result, cause }: MarkerOrder): void {
+  #count({ transactionalId, producerId, result, cause }: WriteMarkersRequest): void {
     (result === 'commit' ? this.#commits : this.#aborts[cause]).add(1);
     if (cause === 'producer') return;
     this.#deps.logger.info('the coordinator has aborted a transaction', {

@@ -1,8 +1,8 @@
 import { ApiError } from '@relevo/base/errors';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
-import type { OrderedMarker } from '@relevo/node/peers/calls/transactions';
+import type { WriteMarkerRequest } from '@relevo/node/peers/calls/transactions';
 import type {
-  LedPartition,
+  LeaderPartitionState,
   PartitionAddress,
   PartitionIo,
   TransactionMarker,
@@ -30,7 +30,7 @@ export class MarkerWriter {
    * map, a delayed duplicate of a marker would end its next transaction. The map need not be
    * durable, because markers sent for an earlier leader epoch are refused anyway.
    */
-  readonly #committed = new Map<string, OrderedMarker>();
+  readonly #committed = new Map<string, WriteMarkerRequest>();
 
   constructor(deps: MarkerWriterDeps) {
     this.#deps = deps;
@@ -40,7 +40,7 @@ export class MarkerWriter {
    * Writes a marker that a transaction coordinator has sent. Refuses it if it is meant for another
    * leader epoch, and ignores delayed duplicates of earlier markers.
    */
-  async writeOrdered(ordered: OrderedMarker): Promise<void> {
+  async writeForCoordinator(ordered: WriteMarkerRequest): Promise<void> {
     const { topicId, partition, leaderEpoch, marker } = ordered;
     const led = this.#led(ordered);
     if (led.leaderEpoch !== leaderEpoch) throw notLeader(ordered);
@@ -81,14 +81,14 @@ export class MarkerWriter {
     if (!partitions.knowsLatest(at) || !this.#led(at).isMirrored) throw notLeader(at);
   }
 
-  #led(at: PartitionAddress): LedPartition {
+  #led(at: PartitionAddress): LeaderPartitionState {
     const led = this.#deps.partitions.ledForMarkers(at);
     if (led === undefined) throw notLeader(at);
     return led;
   }
 }
 
-function isNewer(ordered: OrderedMarker, last: OrderedMarker | undefined): boolean {
+function isNewer(ordered: WriteMarkerRequest, last: WriteMarkerRequest | undefined): boolean {
   if (last === undefined) return true;
   const epochs = ordered.marker.coordinatorEpoch - last.marker.coordinatorEpoch;
   return epochs === 0 ? ordered.orderId > last.orderId : epochs > 0;

@@ -2,14 +2,14 @@ import { ApiError } from '@relevo/base/errors';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type {
-  MarkerOrder,
+  WriteMarkersRequest,
   TransactionCalls,
   TransactionDescription,
   TransactionFilter,
 } from '@relevo/coordination/transactions/transaction-calls';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
 
-export type TransactionCoordinators = Coordinators<TransactionCalls, MarkerOrder>;
+export type TransactionCoordinators = Coordinators<TransactionCalls, WriteMarkersRequest>;
 
 export interface LocatedTransaction extends TransactionDescription {
   readonly coordinator: BrokerId;

@@ -5,7 +5,7 @@
 import { messageOf } from '@relevo/base/errors';
 import type { Ports, TimerHandle } from '@relevo/base/ports';
 import type { TransactionCounts } from '@relevo/coordination/transactions/transaction-calls';
-import type { HeldPartition, OpenTransaction, PartitionIo } from '@relevo/replicas/partition-io';
+import type { HostedPartition, OpenTransaction, PartitionIo } from '@relevo/replicas/partition-io';
 import { listTransactions } from './transaction-coordinators.ts';
 import type { TransactionCoordinators } from './transaction-coordinators.ts';
 
@@ -124,7 +124,7 @@ export class TransactionMonitor {
 
   async #reviewPartitions(): Promise<void> {
     const { clock, partitions } = this.#deps;
-    const oldest = new Map<HeldPartition, OpenTransaction>();
+    const oldest = new Map<HostedPartition, OpenTransaction>();
     this.#lag = 0;
     for (const open of partitions.openTransactions()) {
       if (oldest.has(open.held)) continue;
@@ -140,12 +140,12 @@ export class TransactionMonitor {
     const ids = await this.#transactionalIdsOf(stalled.map(({ producerId }) => producerId));
     const stalls = new Map<string, Stall>();
     for (const open of stalled) {
-      const before = this.#stalls.get(keyOfOpen(open));
+      const before = this.#stalls.get(openTransactionKey(open));
       const stall = {
         ...open,
         transactionalId: ids.get(open.producerId) ?? before?.transactionalId ?? UNKNOWN_ID,
       };
-      stalls.set(keyOfOpen(open), stall);
+      stalls.set(openTransactionKey(open), stall);
       if (before === undefined) this.#warn(stall);
     }
     this.#stalls = stalls;
@@ -171,5 +171,5 @@ export class TransactionMonitor {
 }
 
 /** Returns a key that identifies a transaction in one partition for as long as it is open. */
-export const keyOfOpen = ({ held, producerId, transaction }: OpenTransaction): string =>
+export const openTransactionKey = ({ held, producerId, transaction }: OpenTransaction): string =>
   `${held.name} ${producerId} ${transaction.firstOffset}`;

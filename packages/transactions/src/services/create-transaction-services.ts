@@ -1,28 +1,28 @@
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import type { Produces } from '@relevo/services/core/produces';
-import { PartitionProducers } from './partition-producers.ts';
-import type { PartitionProducersDeps } from './partition-producers.ts';
+import type { ProduceRequestHandler } from '@relevo/services/core/produces';
+import { ProducerStateAdmin } from './partition-producers.ts';
+import type { ProducerStateAdminDeps } from './partition-producers.ts';
 import { TransactionAdmin } from './transaction-admin.ts';
 import { TransactionalAppends } from './transactional-appends.ts';
 import type { TransactionalAppendsDeps } from './transactional-appends.ts';
-import { Transactions } from './transactions.ts';
-import type { TransactionsDeps } from './transactions.ts';
+import { TransactionService } from './transactions.ts';
+import type { TransactionServiceDeps } from './transactions.ts';
 
 /** The transaction services that the handlers of all client protocols call. */
 export interface TransactionServices {
-  readonly transactions: Transactions;
+  readonly transactions: TransactionService;
   readonly transactionAdmin: TransactionAdmin;
-  readonly partitionProducers: PartitionProducers;
+  readonly partitionProducers: ProducerStateAdmin;
 }
 
-type Deps = TransactionsDeps & PartitionProducersDeps & TransactionalAppendsDeps;
+type Deps = TransactionServiceDeps & ProducerStateAdminDeps & TransactionalAppendsDeps;
 
 export function createTransactionServices(
   config: NodeConfig,
-  deps: Omit<Deps, 'transactions'> & { readonly produces: Produces },
+  deps: Omit<Deps, 'transactions'> & { readonly produces: ProduceRequestHandler },
 ): TransactionServices {
-  const transactions = new Transactions(deps, config['transaction.max.timeout.ms']);
+  const transactions = new TransactionService(deps, config['transaction.max.timeout.ms']);
   deps.produces.useTransactions(new TransactionalAppends({ ...deps, transactions }));
   const transactionAdmin = new TransactionAdmin(deps);
-  return { transactions, transactionAdmin, partitionProducers: new PartitionProducers(deps) };
+  return { transactions, transactionAdmin, partitionProducers: new ProducerStateAdmin(deps) };
 }

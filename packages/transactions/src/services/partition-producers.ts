@@ -17,50 +17,54 @@ import type { TransactionDescription } from '@relevo/coordination/transactions/t
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
 import type {
-  HangingFilter,
+  HangingTransactionFilter,
   HangingTransaction,
   NamedPartition,
   PartitionProducer,
 } from '@relevo/node/peers/calls/transactions';
 import {
-  ABORT_HANGING,
+  ABORT_HANGING_TRANSACTION,
   DESCRIBE_PRODUCERS,
-  FIND_HANGING,
+  FIND_HANGING_TRANSACTIONS,
 } from '@relevo/node/peers/calls/transactions';
 import type { KnownProducer, PartitionAddress, PartitionIo } from '@relevo/replicas/partition-io';
-import type { Access } from '@relevo/services/core/access';
+import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { distinct } from '@relevo/services/core/request-limits';
 import type { MarkerWriter } from '../coordinator/marker-writer.ts';
 import type { TransactionCoordinators } from '../coordinator/transaction-coordinators.ts';
-import { keyOfOpen } from '../coordinator/transaction-monitor.ts';
+import { openTransactionKey } from '../coordinator/transaction-monitor.ts';
 
 const PRODUCERS_MAX = 30_000;
 
-export interface PartitionProducersDeps {
+export interface ProducerStateAdminDeps {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly image: () => ClusterImage;
   readonly freshness: Pick<MetadataFreshness, 'untilCurrent'>;
   readonly partitions: Pick<PartitionIo, 'producers' | 'openTransactions'>;
   readonly brokerCalls: BrokerCalls;
-  readonly access: Access;
+  readonly access: AccessControl;
   readonly coordinators: TransactionCoordinators;
   readonly markerWriter: Pick<MarkerWriter, 'write'>;
 }
 
-export class PartitionProducers {
-  readonly #deps: PartitionProducersDeps;
+export class ProducerStateAdmin {
+  readonly #deps: ProducerStateAdminDeps;
   readonly #describe: BrokerCall<readonly NamedPartition[], readonly PartitionProducer[]>;
-  readonly #findHanging: BrokerCall<HangingFilter, readonly PartitionProducer[]>;
+  readonly #findHanging: BrokerCall<HangingTransactionFilter, readonly PartitionProducer[]>;
   readonly #abortHanging: BrokerCall<HangingTransaction, PartitionProducer>;
 
-  constructor(deps: PartitionProducersDeps) {
+  constructor(deps: ProducerStateAdminDeps) {
     this.#deps = deps;
     const { brokerCalls } = deps;
     this.#describe = brokerCalls.define(DESCRIBE_PRODUCERS, async (all) => this.#describeHere(all));
-    this.#findHanging = brokerCalls.define(FIND_HANGING, (filter) => this.#findHere(filter));
-    this.#abortHanging = brokerCalls.define(ABORT_HANGING, (named) => this.#abortHere(named));
+    this.#findHanging = brokerCalls.define(FIND_HANGING_TRANSACTIONS, (filter) =>
+      this.#findHere(filter),
+    );
+    this.#abortHanging = brokerCalls.define(ABORT_HANGING_TRANSACTION, (named) =>
+      this.#abortHere(named),
+    );
   }
 
   /**
@@ -93,7 +97,10 @@ export class PartitionProducers {
    * Looks for hanging transactions in all partitions that have a leader. Topics that the caller may
    * not read are left out.
    */
-  async findHanging(caller: Caller, filter: HangingFilter): Promise<readonly PartitionProducer[]> {
+  async findHanging(
+    caller: Caller,
+    filter: HangingTransactionFilter,
+  ): Promise<readonly PartitionProducer[]> {
     const { access, image } = this.#deps;
     if (filter.topic !== undefined)
       access.check(caller, 'describeProducers', 'topic', filter.topic);
@@ -149,7 +156,10 @@ export class PartitionProducers {
     });
   }
 
-  async #findHere({ topic, minOpenMs }: HangingFilter): Promise<readonly PartitionProducer[]> {
+  async #findHere({
+    topic,
+    minOpenMs,
+  }: HangingTransactionFilter): Promise<readonly PartitionProducer[]> {
     const { clock, partitions } = this.#deps;
     const wallMs = clock.wallMs();
     const suspects = partitions
@@ -158,9 +168,9 @@ export class PartitionProducers {
       .filter(({ transaction }) => Math.max(0, wallMs - transaction.startedMs) >= minOpenMs);
     if (suspects.length === 0) return [];
     const live = await this.#openOf(suspects.map(({ producerId }) => producerId));
-    const stillOpen = new Set(partitions.openTransactions().map(keyOfOpen));
+    const stillOpen = new Set(partitions.openTransactions().map(openTransactionKey));
     return suspects
-      .filter((open) => stillOpen.has(keyOfOpen(open)))
+      .filter((open) => stillOpen.has(openTransactionKey(open)))
       .map(({ held, ...producer }) => ({ ...producer, topic: held.topic, partition: held.number }))
       .filter((producer) => !hasPartition(live.get(producer.producerId), producer));
   }

@@ -2,7 +2,7 @@ import { ApiError } from '@relevo/base/errors';
 import { MARKS_SEPARATOR } from '@relevo/client-core/work/redrive-position';
 import type { CommitInTransaction } from '@relevo/coordination/groups/group-calls';
 import { NO_MEMBER } from '@relevo/groups/group-service';
-import type { Groups } from '@relevo/node/coordinators/groups';
+import type { GroupCoordinators } from '@relevo/node/coordinators/groups';
 
 /**
  * Checks the offset commit of a client that sends dead letters back to their queue (a redrive), and
@@ -10,8 +10,8 @@ import type { Groups } from '@relevo/node/coordinators/groups';
  * they were already retried or discarded (see `redrive-position.ts`). Old clients ignore that list,
  * so their commit is refused if there is one.
  */
-export async function guardRedrive(
-  groups: Pick<Groups, 'callHere'>,
+export async function checkRedriveCommit(
+  groups: Pick<GroupCoordinators, 'callHere'>,
   commit: CommitInTransaction,
 ): Promise<CommitInTransaction> {
   const { group } = commit;

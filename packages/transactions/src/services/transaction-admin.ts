@@ -16,7 +16,7 @@ import type {
   TransactionDescription,
   TransactionFilter,
 } from '@relevo/coordination/transactions/transaction-calls';
-import type { Access } from '@relevo/services/core/access';
+import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { checkCount } from '@relevo/services/core/request-limits';
 import { listTransactions } from '../coordinator/transaction-coordinators.ts';
@@ -28,7 +28,7 @@ import type {
 
 export interface TransactionAdminDeps {
   readonly timers: Timers;
-  readonly access: Access;
+  readonly access: AccessControl;
   readonly coordinators: TransactionCoordinators;
 }
 

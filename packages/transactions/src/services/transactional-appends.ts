@@ -4,7 +4,7 @@
  *
  * So a transaction's first batch waits until the coordinator has added or verified the partition. A
  * verification guard (KIP-890) detects if the transaction ends meanwhile. The producer's later
- * batches wait behind the first, to keep their order. `Produces` limits their memory.
+ * batches wait behind the first, to keep their order. `ProduceRequestHandler` limits their memory.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { Uuid } from '@relevo/base/ids';
@@ -13,7 +13,7 @@ import { FAILOVER_RETRY, backoffMs } from '@relevo/base/retry';
 import { sleep } from '@relevo/base/sleep';
 import type { ClusterImage } from '@relevo/controller/image';
 import { BatchError } from '@relevo/record/batch-error';
-import { readSentHeader } from '@relevo/record/batch-header';
+import { readProducedBatchHeader } from '@relevo/record/batch-header';
 import type { BatchHeader } from '@relevo/record/batch-header';
 import type {
   AppendOptions,
@@ -24,7 +24,7 @@ import type {
   VerificationGuard,
 } from '@relevo/replicas/partition-io';
 import type { ProduceRequest } from '@relevo/services/core/produces';
-import type { TransactionalWrite, Transactions } from './transactions.ts';
+import type { TransactionalWrite, TransactionService } from './transactions.ts';
 
 /** How long calls to the transaction coordinator are retried before the producer gets a retriable error. */
 const RETRY_MS = 2_000;
@@ -35,7 +35,7 @@ export interface TransactionalAppendsDeps extends Pick<
 > {
   readonly image: () => ClusterImage;
   readonly partitions: Pick<PartitionIo, 'append' | 'verify'>;
-  readonly transactions: Pick<Transactions, 'addOrVerify'>;
+  readonly transactions: Pick<TransactionService, 'addOrVerify'>;
 }
 
 interface Batch {
@@ -197,7 +197,7 @@ const unconfirmed = (reason: string): Refusal => ({
 /** Reads the header of a producer's batch, or returns undefined if the batch is malformed. */
 function headerOf(batch: Uint8Array): BatchHeader | undefined {
   try {
-    return readSentHeader(batch);
+    return readProducedBatchHeader(batch);
   } catch (error) {
     if (error instanceof BatchError) return undefined;
     throw error;

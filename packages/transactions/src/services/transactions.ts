@@ -17,25 +17,25 @@ import type {
   TransactionCalls,
 } from '@relevo/coordination/transactions/transaction-calls';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
-import { TopicRights, commitAllowed } from '@relevo/groups/group-rules';
+import { TopicRights, commitAuthorizedOffsets } from '@relevo/groups/group-rules';
 import type { LocatedCoordinator } from '@relevo/node/coordinators/coordinators';
-import type { Groups } from '@relevo/node/coordinators/groups';
+import type { GroupCoordinators } from '@relevo/node/coordinators/groups';
 import type { PartitionAddress } from '@relevo/replicas/partition-io';
-import type { Access } from '@relevo/services/core/access';
+import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import type { ProducerIds } from '@relevo/services/core/producer-ids';
+import type { ProducerIdAllocator } from '@relevo/services/core/producer-ids';
 import { checkCount } from '@relevo/services/core/request-limits';
 import type { TransactionCoordinators } from '../coordinator/transaction-coordinators.ts';
-import { guardRedrive } from './redrive-guard.ts';
+import { checkRedriveCommit } from './redrive-guard.ts';
 
 const TIMEOUT_DEFAULT_MS = 60_000;
 
-export interface TransactionsDeps {
-  readonly access: Access;
+export interface TransactionServiceDeps {
+  readonly access: AccessControl;
   readonly image: () => ClusterImage;
   readonly coordinators: TransactionCoordinators;
-  readonly groups: Pick<Groups, 'locate' | 'callHere' | 'guard'>;
-  readonly producerIds: Pick<ProducerIds, 'take'>;
+  readonly groups: Pick<GroupCoordinators, 'locate' | 'callHere' | 'guard'>;
+  readonly producerIds: Pick<ProducerIdAllocator, 'take'>;
 }
 
 interface ProducerClaim extends ProducerIdentity {
@@ -55,7 +55,7 @@ export interface TransactionalWrite extends ProducerClaim {
  * What happens to a call if another broker is the coordinator: `any` forwards it, and `here`
  * refuses it with NOT_COORDINATOR.
  */
-export type Reach = 'any' | 'here';
+export type ForwardingMode = 'any' | 'here';
 
 /** Partitions that are added to a transaction, or verified, in one call to its coordinator. */
 interface Gathered {
@@ -67,19 +67,19 @@ interface Gathered {
  * Serves transactional producers. All calls reject with an ApiError, and may be repeated if it is
  * retriable.
  */
-export class Transactions {
+export class TransactionService {
   /** The transaction timeout for producers that choose none. */
   readonly defaultTimeoutMs: number;
-  readonly #deps: TransactionsDeps;
+  readonly #deps: TransactionServiceDeps;
   /**
    * The partitions that each producer's next call to its transaction coordinator will add or
    * verify. An entry collects partitions only until the current synchronous code returns; then the
    * call is sent.
    */
-  readonly #gathered = new Map<string, Gathered>();
+  readonly #pendingPartitions = new Map<string, Gathered>();
 
   /** `timeoutMaxMs` is the longest allowed transaction timeout (`transaction.max.timeout.ms`). */
-  constructor(deps: TransactionsDeps, timeoutMaxMs: number) {
+  constructor(deps: TransactionServiceDeps, timeoutMaxMs: number) {
     this.defaultTimeoutMs = Math.min(TIMEOUT_DEFAULT_MS, timeoutMaxMs);
     this.#deps = deps;
   }
@@ -94,7 +94,7 @@ export class Transactions {
   async initProducer(
     caller: Caller,
     request: Omit<InitProducer, 'spareProducerId'>,
-    reach: Reach,
+    reach: ForwardingMode,
   ): Promise<ProducerIdentity> {
     this.#deps.access.check(caller, 'transact', 'transactionalId', request.transactionalId);
     const spareProducerId = await this.#newProducerId();
@@ -109,7 +109,7 @@ export class Transactions {
     caller: Caller,
     claim: ProducerClaim,
     topics: readonly Pick<TopicPartitions, 'topic' | 'partitions'>[],
-    reach: Reach,
+    reach: ForwardingMode,
   ): Promise<readonly ErrorCode[]> {
     const { access, image } = this.#deps;
     access.check(caller, 'transact', 'transactionalId', claim.transactionalId);
@@ -151,7 +151,7 @@ export class Transactions {
     caller: Caller,
     claim: ProducerClaim,
     group: string,
-    reach: Reach,
+    reach: ForwardingMode,
   ): Promise<void> {
     const { access, groups, image } = this.#deps;
     access.check(caller, 'transact', 'transactionalId', claim.transactionalId);
@@ -180,9 +180,9 @@ export class Transactions {
     access.check(caller, 'commitOffsets', 'transactionalId', transaction.transactionalId);
     access.check(caller, 'commitOffsets', 'group', request.group);
     const rights = new TopicRights(access, caller, 'commitOffsets');
-    return commitAllowed(request, rights, async (allowed) => {
+    return commitAuthorizedOffsets(request, rights, async (allowed) => {
       const isRedrive = request.group === transaction.transactionalId && isRedriveId(request.group);
-      const commit = isRedrive ? await guardRedrive(groups, allowed) : allowed;
+      const commit = isRedrive ? await checkRedriveCommit(groups, allowed) : allowed;
       const guard = groups.guard(request.group, request.producer);
       try {
         await this.addOrVerify({ ...transaction, ...request.producer, at: guard.at });
@@ -215,11 +215,11 @@ export class Transactions {
     adds,
   }: TransactionalWrite): Promise<void> {
     const key = `${producerId} ${producerEpoch} ${adds} ${transactionalId}`;
-    let gathered = this.#gathered.get(key);
+    let gathered = this.#pendingPartitions.get(key);
     if (gathered === undefined) {
       const partitions: PartitionAddress[] = [];
       const added = Promise.resolve().then(async () => {
-        this.#gathered.delete(key);
+        this.#pendingPartitions.delete(key);
         const claim = { transactionalId, producerId, producerEpoch };
         const version = adds ? 2 : 1;
         await this.#call(
@@ -229,7 +229,7 @@ export class Transactions {
         );
       });
       gathered = { partitions, added };
-      this.#gathered.set(key, gathered);
+      this.#pendingPartitions.set(key, gathered);
     }
     gathered.partitions.push({ topicId: at.topicId, partition: at.partition });
     return gathered.added;
@@ -242,7 +242,7 @@ export class Transactions {
   async end(
     caller: Caller,
     request: Omit<EndTransaction, 'spareProducerId'>,
-    reach: Reach,
+    reach: ForwardingMode,
   ): Promise<ProducerIdentity> {
     this.#deps.access.check(caller, 'transact', 'transactionalId', request.transactionalId);
     const needsNewId = request.version === 2 && request.producerEpoch === PRODUCER_EPOCH_MAX;
@@ -263,7 +263,7 @@ export class Transactions {
   #call<Kind extends 'initProducer' | 'addPartitions' | 'endTransaction'>(
     kind: Kind,
     request: TransactionCalls[Kind][0],
-    reach: Reach,
+    reach: ForwardingMode,
   ): Promise<TransactionCalls[Kind][1]> {
     checkTransactionalId(request.transactionalId);
     const { coordinators } = this.#deps;

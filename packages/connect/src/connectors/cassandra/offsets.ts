@@ -11,7 +11,7 @@ import type { Client } from 'cassandra-driver';
 import type { SinkPartition } from '../../connector.ts';
 import type { PartitionOffsets } from '../../table-sink.ts';
 
-export const OFFSETS = 'relevo_offsets';
+export const OFFSETS_TABLE = 'relevo_offsets';
 export const OFFSETS_COLUMNS =
   '(pipeline text, topic_id text, part int, next_offset bigint, clock bigint, PRIMARY KEY (pipeline, topic_id, part))';
 /** Emptying a table deletes with a timestamp this far ahead, to also remove rows that are written meanwhile. */

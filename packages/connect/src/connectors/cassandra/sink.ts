@@ -3,13 +3,18 @@ import { z } from 'zod';
 import { changeOf } from '../../changes.ts';
 import type { ConnectorFactory } from '../../connector.ts';
 import { driver } from '../../drivers.ts';
-import { checked, duration, flag, oneOrMore } from '../../pipeline/settings.ts';
-import { ON_TRUNCATE } from '../../table-sink.ts';
+import {
+  parseSettings,
+  durationSetting,
+  booleanSetting,
+  oneOrMore,
+} from '../../pipeline/settings.ts';
+import { ON_TRUNCATE_SETTING } from '../../table-sink.ts';
 import type { TableSink } from '../../table-sink.ts';
-import { named } from '../../targets/targets.ts';
-import type { Targeted } from '../../targets/targets.ts';
-import { TLS } from '../tls.ts';
-import { Table } from './table.ts';
+import { namedTargets } from '../../targets/targets.ts';
+import type { ConnectorWithTargets } from '../../targets/targets.ts';
+import { TLS_SETTINGS } from '../tls.ts';
+import { CassandraTable } from './table.ts';
 
 export const TEMPLATE = `# Upserts rows in a Cassandra table by its primary key. Tombstones delete.
 name: orders-to-cassandra
@@ -36,13 +41,16 @@ const SETTINGS = z
     keyspace: name,
     table: name,
     unknownFields: z.enum(['refuse', 'ignore']).default('refuse'),
-    onTruncate: ON_TRUNCATE,
+    onTruncate: ON_TRUNCATE_SETTING,
     username: z.string().optional(),
     password: z.string().optional(),
     consistency: z.enum(['localQuorum', 'quorum', 'eachQuorum', 'all']).default('localQuorum'),
-    timeout: duration.default(30_000),
+    timeout: durationSetting.default(30_000),
     tls: z
-      .union([flag, TLS], 'use true, or { ca, cert, key, servername } with PEM text')
+      .union(
+        [booleanSetting, TLS_SETTINGS],
+        'use true, or { ca, cert, key, servername } with PEM text',
+      )
       .default(false),
   })
   .refine(({ username, password }) => !username === !password, 'set both username and password');
@@ -50,8 +58,8 @@ const SETTINGS = z
 /** The delay between reconnections is fixed, because the driver's default backoff grows to ten minutes. */
 const RECONNECT_MS = 1_000;
 
-export const create: ConnectorFactory<TableSink & Targeted> = (given, context) => {
-  const settings = checked(SETTINGS, given);
+export const create: ConnectorFactory<TableSink & ConnectorWithTargets> = (given, context) => {
+  const settings = parseSettings(SETTINGS, given);
   const { username, password, consistency, timeout, tls, onTruncate } = settings;
   const { Client, policies, types } = driver('cassandra-driver', context);
   const client = new Client({
@@ -73,19 +81,19 @@ export const create: ConnectorFactory<TableSink & Targeted> = (given, context) =
         types.consistencies[consistency === 'localQuorum' ? 'localSerial' : 'serial'],
     },
   });
-  const table = new Table(client, { ...settings, pipeline: context.name }, context.logger);
+  const table = new CassandraTable(client, { ...settings, pipeline: context.name }, context.logger);
   return {
-    targets: named('writes', 'table', [settings.table]),
+    targets: namedTargets('writes', 'table', [settings.table]),
     database: {
       address: `${settings.hosts.toSorted().join()} ${settings.keyspace}`,
-      inspect: () => table.inspect().catch(table.explain),
+      inspect: () => table.inspect().catch(table.rethrowExplained),
     },
     tableOptions: { onTruncate },
     convert: (record) => changeOf(record, onTruncate),
-    open: (partition) => table.open(partition).catch(table.explain),
-    check: () => table.check().catch(table.explain),
-    checkRow: (change) => table.checkRow(change).catch(table.explain),
-    reset: () => table.reset().catch(table.explain),
+    open: (partition) => table.open(partition).catch(table.rethrowExplained),
+    check: () => table.check().catch(table.rethrowExplained),
+    checkRow: (change) => table.checkRow(change).catch(table.rethrowExplained),
+    reset: () => table.reset().catch(table.rethrowExplained),
     close: () => client.shutdown(),
   };
 };

@@ -40,13 +40,13 @@ const TIME = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:\.(\d{1,3})(\d*))?(Z|[+-]
 /** The value of 1970-01-01 in Cassandra's `date` type, which counts days as an unsigned 32-bit number. */
 const EPOCH_DAY = 2 ** 31;
 
-export const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
+export const quoteIdentifier = (name: string): string => `"${name.replaceAll('"', '""')}"`;
 
 export const insertInto = (table: string): string =>
   `INSERT INTO ${table} JSON ? DEFAULT UNSET USING TIMESTAMP ?`;
 
 /** Builds the CQL statements that apply the changes to `table`, a name in CQL. Throws a RefusedError. */
-export function statementsOf(
+export function buildStatements(
   table: string,
   { columns, partitionKeys, clusteringKeys }: metadata.TableMetadata,
   changes: readonly Change[],
@@ -54,7 +54,7 @@ export function statementsOf(
   earlierKeys: EarlierKeys,
 ): Statement[] {
   const keys: Column[] = [...partitionKeys, ...clusteringKeys];
-  const where = keys.map(({ name }) => `${quoted(name)} = fromJson(?)`).join(' AND ');
+  const where = keys.map(({ name }) => `${quoteIdentifier(name)} = fromJson(?)`).join(' AND ');
   const [insert, remove] = [
     insertInto(table),
     `DELETE FROM ${table} USING TIMESTAMP ? WHERE ${where}`,

@@ -9,8 +9,14 @@ import type { SinkPartition } from '../../connector.ts';
 import { FatalError, RefusedError } from '../../errors.ts';
 import type { PartitionOffsets, TableWriter } from '../../table-sink.ts';
 import type { DatabaseState } from '../../targets/targets.ts';
-import { OFFSETS, OFFSETS_COLUMNS, deleteOffsets, openOffset, writtenTopicIds } from './offsets.ts';
-import { insertInto, quoted, statementsOf } from './statements.ts';
+import {
+  OFFSETS_TABLE,
+  OFFSETS_COLUMNS,
+  deleteOffsets,
+  openOffset,
+  writtenTopicIds,
+} from './offsets.ts';
+import { insertInto, quoteIdentifier, buildStatements } from './statements.ts';
 import type { Statement } from './statements.ts';
 
 interface Settings {
@@ -34,7 +40,7 @@ const ROW_GUARDRAIL =
   /^Guardrail (column_\w*value_size|collection_\w*size|items_per_collection|sai_\w+_term_size) violated/;
 const LASTING_GUARDRAIL = /^Guardrail (?!\w*disk_usage)\w+ violated/;
 
-export class Table {
+export class CassandraTable {
   readonly #client: Client;
   readonly #settings: Settings;
   readonly #earlierKeys: EarlierKeys;
@@ -47,8 +53,8 @@ export class Table {
     this.#earlierKeys = new EarlierKeys(logger);
     this.#client = client;
     this.#settings = settings;
-    this.#name = `${quoted(settings.keyspace)}.${quoted(settings.table)}`;
-    this.#offsets = `${quoted(settings.keyspace)}.${OFFSETS}`;
+    this.#name = `${quoteIdentifier(settings.keyspace)}.${quoteIdentifier(settings.table)}`;
+    this.#offsets = `${quoteIdentifier(settings.keyspace)}.${OFFSETS_TABLE}`;
   }
 
   async open(partition: SinkPartition): Promise<TableWriter> {
@@ -61,7 +67,7 @@ export class Table {
     );
     const write = async (changes: readonly Change[], nextOffset: number): Promise<void> => {
       const build = async (): Promise<Statement[]> =>
-        statementsOf(
+        buildStatements(
           this.#name,
           await this.#schema(),
           changes,
@@ -84,9 +90,9 @@ export class Table {
     this.#writers++;
     return {
       offset: stored.offset,
-      write: (changes, nextOffset) => write(changes, nextOffset).catch(this.explain),
-      storedOffsets: () => stored.readAll().catch(this.explain),
-      truncate: (offsets) => truncate(offsets).catch(this.explain),
+      write: (changes, nextOffset) => write(changes, nextOffset).catch(this.rethrowExplained),
+      storedOffsets: () => stored.readAll().catch(this.rethrowExplained),
+      truncate: (offsets) => truncate(offsets).catch(this.rethrowExplained),
       close: () => Promise.resolve(void this.#writers--),
     };
   }
@@ -103,7 +109,7 @@ export class Table {
       });
     await probe(insertInto(this.#name), '{}', 0);
     if (this.#settings.onTruncate === 'apply') await probe(`SELECT * FROM ${this.#name} LIMIT 1`);
-    if (await this.#find(OFFSETS))
+    if (await this.#find(OFFSETS_TABLE))
       await probe(`INSERT INTO ${this.#offsets} JSON ? IF NOT EXISTS`, '{}');
     else await probe(`CREATE TABLE IF NOT EXISTS ${this.#name} ${OFFSETS_COLUMNS}`);
     const key = [...partitionKeys, ...clusteringKeys].map(({ name }) => name).join(', ');
@@ -114,7 +120,7 @@ export class Table {
   }
 
   async checkRow(change: Change): Promise<void> {
-    statementsOf(
+    buildStatements(
       this.#name,
       await this.#schema(),
       [change],
@@ -131,7 +137,7 @@ export class Table {
       const [row] = (await this.#client.execute(cql, [keyspace, name])).rows;
       return row && String(row['id']);
     };
-    const [id, tableId] = [await idOf(OFFSETS), await idOf(table)];
+    const [id, tableId] = [await idOf(OFFSETS_TABLE), await idOf(table)];
     if (tableId === undefined) throw this.#missing();
     const topicIds = id ? await writtenTopicIds(this.#client, this.#offsets, pipeline) : [];
     return { id, tableIds: { [table]: tableId }, topicIds };
@@ -139,12 +145,12 @@ export class Table {
 
   async reset(): Promise<void> {
     await this.#refresh();
-    if (await this.#find(OFFSETS))
+    if (await this.#find(OFFSETS_TABLE))
       await deleteOffsets(this.#client, this.#offsets, this.#settings.pipeline);
   }
 
   /** Rethrows a driver error, as a FatalError with advice if only the user can fix it. */
-  readonly explain = (error: unknown): never => {
+  readonly rethrowExplained = (error: unknown): never => {
     // The driver puts whole stacks into its messages.
     const [why = ''] = messageOf(error).split('\n');
     if (error instanceof RefusedError || error instanceof FatalError) throw error;
@@ -158,7 +164,7 @@ export class Table {
     // Cassandra also answers "unauthorized" if too few nodes are up to look up the rights.
     if (codeOf(error) !== ERROR.unauthorized || !why.includes(' has no '))
       throw new Error(why, { cause: error });
-    const user = quoted(this.#settings.username ?? '');
+    const user = quoteIdentifier(this.#settings.username ?? '');
     const statements = [
       `GRANT MODIFY ON ${this.#name} TO ${user}`,
       ...(this.#settings.onTruncate === 'apply'
@@ -176,7 +182,7 @@ export class Table {
 
   /** Deletes all rows written up to `timestamp`. A TRUNCATE from a stalled worker would delete newer rows too. */
   async #deleteAll(timestamp: number, signal: AbortSignal): Promise<void> {
-    const names = (await this.#schema()).partitionKeys.map(({ name }) => quoted(name));
+    const names = (await this.#schema()).partitionKeys.map(({ name }) => quoteIdentifier(name));
     const select = `SELECT DISTINCT ${names.map((name, at) => `toJson(${name}) AS k${at}`).join()} FROM ${this.#name}`;
     const remove = `DELETE FROM ${this.#name} USING TIMESTAMP ? WHERE ${names.map((name) => `${name} = fromJson(?)`).join(' AND ')}`;
     let pageState: string | undefined;
@@ -221,7 +227,7 @@ export class Table {
   async #prepare(): Promise<void> {
     await this.#refresh();
     await this.#schema();
-    if (!(await this.#find(OFFSETS))) await this.#client.execute(this.#createOffsets);
+    if (!(await this.#find(OFFSETS_TABLE))) await this.#client.execute(this.#createOffsets);
   }
 
   async #refresh(): Promise<void> {

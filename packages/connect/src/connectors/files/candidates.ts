@@ -1,19 +1,19 @@
 /** Caches open rotated files between folder scans, so that a gzip file is not decompressed again at each scan. */
 import { defined } from '@relevo/base/assert';
-import { openContent } from './content.ts';
-import type { Content } from './content.ts';
-import type { Listed } from './listing.ts';
+import { openFileContent } from './content.ts';
+import type { FileContent } from './content.ts';
+import type { ListedFile } from './listing.ts';
 
-export class Candidates {
-  readonly #opened = new Map<string, Content | undefined>();
+export class OpenFileCache {
+  readonly #opened = new Map<string, FileContent | undefined>();
   readonly #used = new Set<string>();
 
   /** Opens a file through the cache. Rejects if it is gone. Other errors go to `onError`, and give undefined. */
-  async open(file: Listed, onError: (error: Error) => void): Promise<Content | undefined> {
+  async open(file: ListedFile, onError: (error: Error) => void): Promise<FileContent | undefined> {
     const key = keyOf(file);
     this.#used.add(key);
     if (this.#opened.has(key)) return this.#opened.get(key);
-    const content = await openContent(file).catch((error: NodeJS.ErrnoException): undefined => {
+    const content = await openFileContent(file).catch((error: NodeJS.ErrnoException): undefined => {
       if (error.code === 'ENOENT') throw error;
       onError(error);
     });
@@ -22,7 +22,7 @@ export class Candidates {
   }
 
   /** Removes an open file from the cache and returns it. The caller must close it. */
-  take(file: Listed): Content {
+  take(file: ListedFile): FileContent {
     const content = defined(this.#opened.get(keyOf(file)), 'an open file');
     this.#opened.delete(keyOf(file));
     return content;
@@ -41,4 +41,4 @@ export class Candidates {
   }
 }
 
-const keyOf = ({ id, modifiedMs, size }: Listed): string => `${id} ${modifiedMs} ${size}`;
+const keyOf = ({ id, modifiedMs, size }: ListedFile): string => `${id} ${modifiedMs} ${size}`;

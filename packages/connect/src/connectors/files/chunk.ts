@@ -1,9 +1,9 @@
 /** A chunk of a text file, in which a parser can find newlines and delimiters without decoding it first. */
 import { Buffer, isAscii } from 'node:buffer';
-import { markedEncoding } from '@relevo/base/saved-text';
+import { encodingFromBom } from '@relevo/base/saved-text';
 import { textOf } from '../../values.ts';
 
-export class Chunk {
+export class FileChunk {
   /** The chunk with one character per code unit of its encoding. Only ASCII is sure to be decoded correctly. */
   readonly units: string;
   readonly unitBytes: number;
@@ -43,11 +43,11 @@ export class Chunk {
 }
 
 /** Detects the encoding from a file's first bytes. Without a byte order mark, zero bytes reveal UTF-16. */
-export function encodingOf(
+export function detectEncoding(
   head: Buffer,
   given: string | undefined,
 ): { encoding: string; markBytes: number } {
-  const marked = markedEncoding(head);
+  const marked = encodingFromBom(head);
   if (marked !== undefined) return { encoding: marked, markBytes: marked === 'utf-8' ? 3 : 2 };
   const zeros = Array.from(head.subarray(0, 4), Math.sign).join('');
   return {

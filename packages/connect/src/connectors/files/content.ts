@@ -5,15 +5,15 @@ import { open } from 'node:fs/promises';
 import type { FileHandle } from 'node:fs/promises';
 import { Readable } from 'node:stream';
 import { crc32, createGunzip } from 'node:zlib';
-import { idOf, modifiedMsOf } from './listing.ts';
-import type { Listed } from './listing.ts';
-import { GZIP } from './names.ts';
+import { fileIdOf, modifiedMsOf } from './listing.ts';
+import type { ListedFile } from './listing.ts';
+import { GZIP_SUFFIX } from './names.ts';
 
 export const FINGERPRINT_BYTES = 1024;
 const BLOCK_BYTES = 256 * 1024;
 const ZEROS = Buffer.alloc(BLOCK_BYTES);
 
-export interface Mark {
+export interface ContentMark {
   readonly offset: number;
   /** A hash of the last bytes before `offset`. It shows a truncation even if the file has grown again. */
   readonly fingerprint: string;
@@ -36,13 +36,13 @@ export interface FileState {
 }
 
 /** Opens a listed file. Rejects with ENOENT if it is gone or replaced. `knownSize` avoids unpacking a gzip file. */
-export async function openContent(file: Listed, knownSize?: number): Promise<Content> {
+export async function openFileContent(file: ListedFile, knownSize?: number): Promise<FileContent> {
   const handle = await open(file.path);
   try {
     const stats = await handle.stat({ bigint: true });
-    if (idOf(stats) !== file.id || (file.bornMs && file.bornMs !== Number(stats.birthtimeMs)))
+    if (fileIdOf(stats) !== file.id || (file.bornMs && file.bornMs !== Number(stats.birthtimeMs)))
       throw Object.assign(new Error(`${file.path} was replaced`), { code: 'ENOENT' });
-    if (!GZIP.test(file.path)) return new Content(handle);
+    if (!GZIP_SUFFIX.test(file.path)) return new FileContent(handle);
     return await new GzipContent(handle).measured(knownSize);
   } catch (error) {
     await handle.close();
@@ -56,7 +56,7 @@ export const fingerprintOf = (bytes: Buffer, end: number): string =>
     .digest('base64')
     .slice(0, 16);
 
-export class Content {
+export class FileContent {
   readonly isPacked: boolean = false;
   readonly #handle: FileHandle;
 
@@ -80,16 +80,16 @@ export class Content {
     return buffer.subarray(0, (await this.#handle.read({ buffer, position })).bytesRead);
   }
 
-  async markAt(offset: number): Promise<Mark> {
+  async markAt(offset: number): Promise<ContentMark> {
     const length = Math.min(offset, FINGERPRINT_BYTES);
     return { offset, fingerprint: fingerprintOf(await this.read(offset - length, length), length) };
   }
 
-  async end(): Promise<Mark> {
+  async end(): Promise<ContentMark> {
     return this.markAt((await this.state()).size);
   }
 
-  async has({ offset, fingerprint }: Mark): Promise<boolean> {
+  async has({ offset, fingerprint }: ContentMark): Promise<boolean> {
     return (await this.markAt(offset)).fingerprint === fingerprint;
   }
 
@@ -128,9 +128,9 @@ export class Content {
 const isZero = (bytes: Buffer): boolean => bytes.equals(ZEROS.subarray(0, bytes.length));
 
 /** The decompressed content of a gzip file. Reading backwards restarts the decompression. */
-class GzipContent extends Content {
+class GzipContent extends FileContent {
   override readonly isPacked = true;
-  readonly #marks = new Map<number, Mark>();
+  readonly #marks = new Map<number, ContentMark>();
   #size = 0;
   #stream: { blocks: AsyncIterator<Buffer>; offset: number; kept: Buffer } | undefined;
 
@@ -170,7 +170,7 @@ class GzipContent extends Content {
     }
   }
 
-  override async markAt(offset: number): Promise<Mark> {
+  override async markAt(offset: number): Promise<ContentMark> {
     const mark = this.#marks.get(offset) ?? (await super.markAt(offset));
     this.#marks.set(offset, mark);
     return mark;

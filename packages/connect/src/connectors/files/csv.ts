@@ -1,9 +1,9 @@
 /** Rows of CSV (RFC 4180) as JSON objects. A quote counts only at the start of a field, so `5" disk` is a value. */
-import type { Chunk } from './chunk.ts';
+import type { FileChunk } from './chunk.ts';
 
 const DELIMITERS = [',', '|', ';', '\t'];
 
-export interface Row {
+export interface CsvRow {
   readonly fields: readonly string[];
   /** The index of the row's line ending, or the end of the chunk. */
   readonly end: number;
@@ -11,7 +11,7 @@ export interface Row {
 }
 
 /** Guesses the CSV delimiter: the most frequent of DELIMITERS in the row at `from`, not counting ", ". */
-export function delimiterOf(units: string, from: number): string {
+export function guessDelimiter(units: string, from: number): string {
   const [row = ''] = units
     .slice(from)
     .replace(/"[^"]*"/g, '')
@@ -23,7 +23,12 @@ export function delimiterOf(units: string, from: number): string {
 }
 
 /** Parses the row that starts at `from`. With `isSpaced`, the leading spaces of each field are dropped. */
-export function readRow(chunk: Chunk, from: number, delimiter: string, isSpaced = false): Row {
+export function parseCsvRow(
+  chunk: FileChunk,
+  from: number,
+  delimiter: string,
+  isSpaced = false,
+): CsvRow {
   const { units } = chunk;
   const fields: string[] = [];
   let error: string | undefined;
@@ -63,7 +68,9 @@ function closingQuote(units: string, open: number): number {
 }
 
 /** Returns a function that converts a CSV row to a JSON object, and throws if the row does not fit the header. */
-export function objectWriter(columns: readonly string[]): (fields: readonly string[]) => string {
+export function rowToJsonConverter(
+  columns: readonly string[],
+): (fields: readonly string[]) => string {
   const names = columns.map((name) => name && `${JSON.stringify(name)}:`);
   const needed = columns.findLastIndex(Boolean) + 1;
   const repeated = columns.find((name, at) => name !== '' && columns.indexOf(name) < at);

@@ -1,9 +1,9 @@
 /** Parses a chunk of a file into records. An incomplete last record is left to be parsed with the next chunk. */
 import { messageOf } from '@relevo/base/errors';
 import type { SourceRecord } from '../../connector.ts';
-import type { Chunk } from './chunk.ts';
-import { delimiterOf, objectWriter, readRow } from './csv.ts';
-import type { Settings } from './settings.ts';
+import type { FileChunk } from './chunk.ts';
+import { guessDelimiter, rowToJsonConverter, parseCsvRow } from './csv.ts';
+import type { FileSourceSettings } from './settings.ts';
 
 /** The parser's state, carried from one chunk of a file to the next. */
 export interface ParserState {
@@ -22,9 +22,9 @@ export interface ParserState {
  * What to emit from the end of a file that may still grow. `nothing`: only records known to be
  * complete. `entry`: also one that looks complete, like a stack trace. `line`: even a partial line.
  */
-export type Flush = 'nothing' | 'entry' | 'line';
+export type FlushMode = 'nothing' | 'entry' | 'line';
 
-export class Entries {
+export class EntryParser {
   readonly records: SourceRecord[] = [];
   /** The number of the chunk's code units that have been consumed. */
   at: number;
@@ -33,20 +33,20 @@ export class Entries {
   hasSplitLine = false;
   /** Whether parsing stopped at a CSV header whose newline has not been written yet. */
   isAtHeader = false;
-  readonly #chunk: Chunk;
+  readonly #chunk: FileChunk;
   readonly #state: ParserState;
-  readonly #settings: Settings;
+  readonly #settings: FileSourceSettings;
   readonly #key: Buffer;
-  readonly #flush: Flush;
-  #objectOf: ReturnType<typeof objectWriter> | undefined;
+  readonly #flush: FlushMode;
+  #objectOf: ReturnType<typeof rowToJsonConverter> | undefined;
 
   /** Parses the chunk into `records`, and updates `state`. Skips the first `sent` characters, emitted earlier. */
   constructor(
-    chunk: Chunk,
+    chunk: FileChunk,
     state: ParserState,
-    settings: Settings,
+    settings: FileSourceSettings,
     key: Buffer,
-    flush: Flush,
+    flush: FlushMode,
     sent = 0,
   ) {
     this.at = sent;
@@ -65,7 +65,7 @@ export class Entries {
   /** Emits the whole chunk as one invalid record. Used when a record is longer than the `maxEntrySize` setting. */
   refuseAll(): void {
     this.#refuse(this.#chunk.units.length, TOO_LARGE);
-    this.#pass(this.#chunk.units.length);
+    this.#advancePastLine(this.#chunk.units.length);
     this.#state.cut = 'too large';
   }
 
@@ -81,8 +81,9 @@ export class Entries {
     const { cut } = this.#state;
     this.#state.cut = undefined;
     if (cut === 'too large') this.#refuse(end, TOO_LARGE);
-    if (cut === 'unended' && this.#withoutReturn(end) > this.at) return this.#takeSplitLine(end);
-    this.#pass(end);
+    if (cut === 'unended' && this.#withoutCarriageReturn(end) > this.at)
+      return this.#takeSplitLine(end);
+    this.#advancePastLine(end);
   }
 
   /**
@@ -91,13 +92,13 @@ export class Entries {
    */
   #takeSplitLine(end: number): void {
     const { format, skipLines } = this.#settings;
-    const rest = this.#chunk.value(this.at, this.#withoutReturn(end));
+    const rest = this.#chunk.value(this.at, this.#withoutCarriageReturn(end));
     const isPadding = format === 'jsonl' && this.#chunk.units.slice(this.at, end).trim() === '';
-    if (isPadding || this.#state.lines < skipLines) return this.#pass(end);
+    if (isPadding || this.#state.lines < skipLines) return this.#advancePastLine(end);
     this.hasSplitLine = true;
     if (format === 'lines') this.#add(rest);
     else this.#refuse(end, SPLIT + (this.at > 0 ? SENT_AGAIN : ''));
-    if (this.at === 0) return this.#pass(end);
+    if (this.at === 0) return this.#advancePastLine(end);
     this.#state.lines -= this.#chunk.units.slice(0, this.at).split('\n').length - 1;
     this.at = 0;
     this.#takeEntry();
@@ -115,10 +116,10 @@ export class Entries {
     )
       end = units.length;
     if (end < 0) return;
-    const to = keepCarriageReturn ? end : this.#withoutReturn(end);
+    const to = keepCarriageReturn ? end : this.#withoutCarriageReturn(end);
     if (format === 'lines') this.#add(this.#chunk.value(this.at, to));
     else this.#addJson(to);
-    this.#pass(end);
+    this.#advancePastLine(end);
   }
 
   #addJson(end: number): void {
@@ -136,12 +137,12 @@ export class Entries {
   #takeRow(): void {
     const state = this.#state;
     const { units } = this.#chunk;
-    const delimiter = this.#settings.delimiter ?? state.delimiter ?? delimiterOf(units, this.at);
+    const delimiter = this.#settings.delimiter ?? state.delimiter ?? guessDelimiter(units, this.at);
     const {
       fields,
       end,
       error = state.headerError,
-    } = readRow(this.#chunk, this.at, delimiter, state.isSpaced);
+    } = parseCsvRow(this.#chunk, this.at, delimiter, state.isSpaced);
     const columns = this.#settings.columns ?? state.columns;
     if (end === units.length && this.#flush !== 'line') return;
     // Always wait for the CSV header's newline. The header is not a record, so that delays nothing.
@@ -161,12 +162,12 @@ export class Entries {
       try {
         if (error !== undefined) this.#refuse(end, error);
         else if (columns !== undefined)
-          this.#add((this.#objectOf ??= objectWriter(columns))(fields));
+          this.#add((this.#objectOf ??= rowToJsonConverter(columns))(fields));
       } catch (misfit) {
         this.#refuse(end, messageOf(misfit));
       }
     }
-    this.#pass(units.startsWith('\r\n', end) ? end + 1 : end);
+    this.#advancePastLine(units.startsWith('\r\n', end) ? end + 1 : end);
   }
 
   /** Returns the index at which the line that starts at `from` ends, or -1 if it has not ended yet. */
@@ -183,19 +184,19 @@ export class Entries {
     while (end >= 0 && end + 1 < units.length) {
       const next = this.#lineEnd(end + 1);
       if (next < 0 && this.#flush === 'nothing') return -1;
-      const to = this.#withoutReturn(next < 0 ? units.length : next);
+      const to = this.#withoutCarriageReturn(next < 0 ? units.length : next);
       if (entryStart.test(this.#chunk.text(end + 1, to) ?? units.slice(end + 1, to))) return end;
       end = next;
     }
     return this.#flush === 'nothing' ? -1 : end;
   }
 
-  #withoutReturn(end: number): number {
+  #withoutCarriageReturn(end: number): number {
     return end > this.at && this.#chunk.units[end - 1] === '\r' ? end - 1 : end;
   }
 
   /** Advances past the line ending at `end`, and counts the lines on the way. */
-  #pass(end: number): void {
+  #advancePastLine(end: number): void {
     const { units } = this.#chunk;
     for (let at = this.at; (at = units.indexOf('\n', at) + 1) > 0 && at <= end;)
       this.#state.lines++;

@@ -8,43 +8,53 @@ import { dirname } from 'node:path';
 import { defined } from '@relevo/base/assert';
 import type { ConnectorContext, SourceBatch } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
-import { Candidates } from './candidates.ts';
-import { openContent } from './content.ts';
-import type { Content } from './content.ts';
+import { OpenFileCache } from './candidates.ts';
+import { openFileContent } from './content.ts';
+import type { FileContent } from './content.ts';
 import { KnownFiles, bySequence } from './known-files.ts';
-import { listFolder, listMatches, oldestFirst } from './listing.ts';
-import type { Listed } from './listing.ts';
-import { logPaths, passedByLinks, sortIntoLogs } from './logs.ts';
-import { COMPRESSED, beforeCompression, beforeRotation, originsOf, seriesOf } from './names.ts';
-import { offsetOf } from './position.ts';
-import type { Position } from './position.ts';
-import { restarted } from './read-chunk.ts';
-import { RotationFinder, isInPlace, latestMs } from './rotation.ts';
-import type { Log } from './rotation.ts';
-import type { Settings } from './settings.ts';
-import type { Tail } from './tail.ts';
+import { listFolder, listMatchingFiles, oldestFirst } from './listing.ts';
+import type { ListedFile } from './listing.ts';
+import { logPaths, missedLinkTargets, groupByOriginalPath } from './logs.ts';
+import {
+  COMPRESSED_SUFFIX,
+  nameBeforeCompression,
+  nameBeforeRotation,
+  pathsBeforeRotation,
+  seriesNameOf,
+} from './names.ts';
+import { readOffsetOf } from './position.ts';
+import type { FilePosition } from './position.ts';
+import { cursorAfterTruncation } from './read-chunk.ts';
+import { RotationFinder, isInPlace, lastKnownMs } from './rotation.ts';
+import type { LogFileGroup } from './rotation.ts';
+import type { FileSourceSettings } from './settings.ts';
+import type { FileTail } from './tail.ts';
 
 const LISTINGS_MAX = 10;
 const SCANS_MAX = 100;
 
 interface Listing {
-  readonly matches: readonly Listed[];
+  readonly matches: readonly ListedFile[];
   /** Files in the same folders as the tailed files that may be rotated versions of them, such as app.log.1. */
-  readonly neighbours: readonly Listed[];
+  readonly neighbours: readonly ListedFile[];
   readonly errors: ReadonlyMap<string, Error>;
 }
 
 export class FileSet {
-  readonly #settings: Settings;
+  readonly #settings: FileSourceSettings;
   readonly #context: ConnectorContext;
   readonly #known: KnownFiles;
   #lastListing = '';
   /** The unreadable paths that have already been logged. */
   #skipped = new Set<string>();
   #isResumed = true;
-  readonly #candidates = new Candidates();
+  readonly #candidates = new OpenFileCache();
 
-  constructor(settings: Settings, context: ConnectorContext, positions: Iterable<Position>) {
+  constructor(
+    settings: FileSourceSettings,
+    context: ConnectorContext,
+    positions: Iterable<FilePosition>,
+  ) {
     this.#settings = settings;
     this.#context = context;
     this.#known = new KnownFiles(settings, context.logger, positions);
@@ -72,13 +82,16 @@ export class FileSet {
   }
 
   /** Reads a chunk from each file with new data. A file waits for the older files of the same log. */
-  async *read(): AsyncIterable<SourceBatch<Position>> {
+  async *read(): AsyncIterable<SourceBatch<FilePosition>> {
     const tails = [...this.#known.tails.values()].sort(bySequence);
-    const [successors, oldest] = [new Map<Tail, Tail | undefined>(), new Map<string, Tail>()];
+    const [successors, oldest] = [
+      new Map<FileTail, FileTail | undefined>(),
+      new Map<string, FileTail>(),
+    ];
     // Take the file sizes from newest to oldest. A logger finishes the old file before it writes to
     // the new one, so we never see a new file's lines without also seeing all earlier lines.
     for (const tail of tails.toReversed()) {
-      await tail.look();
+      await tail.stat();
       successors.set(tail, oldest.get(tail.position.path));
       oldest.set(tail.position.path, tail);
     }
@@ -87,16 +100,17 @@ export class FileSet {
       const [before, next] = [tail.position, successors.get(tail)];
       const { path } = before;
       const records = waiting.has(path) ? undefined : await tail.read(next);
-      if (tail.comesFirst || (tail.position.isCopy && !next?.position.cursor)) waiting.add(path);
+      if (tail.mustBeReadFirst || (tail.position.isCopy && !next?.position.cursor))
+        waiting.add(path);
       if (tail.position !== before) this.#known.update(tail);
       if (records === undefined) continue;
       if (next && before.isCopy) this.#known.update(next);
-      yield { ...this.report(), records, position: `${path}, byte ${offsetOf(tail.position)}` };
+      yield { ...this.report(), records, position: `${path}, byte ${readOffsetOf(tail.position)}` };
     }
   }
 
   /** The lag, and the positions that have changed since the last batch. */
-  report(): SourceBatch<Position> {
+  report(): SourceBatch<FilePosition> {
     const positions = this.#known.takeChanges();
     let amount = 0;
     for (const tail of this.#known.tails.values()) amount += tail.unreadBytes;
@@ -109,8 +123,8 @@ export class FileSet {
   }
 
   async #scanOnce(): Promise<void> {
-    for (const tail of this.#known.tails.values()) await tail.pin();
-    const { matches, neighbours, errors } = await this.#steadyListing();
+    for (const tail of this.#known.tails.values()) await tail.pinFingerprint();
+    const { matches, neighbours, errors } = await this.#stableListing();
     const all = [...matches, ...neighbours];
     const skipped = new Set<string>();
     const skip = (path: string, error: NodeJS.ErrnoException): void => {
@@ -126,14 +140,14 @@ export class FileSet {
     const overwrittenBefore = overwritten();
     const inodes = new Set([...this.#known.unclaimed.values()].map(({ inode }) => inode));
     for (const file of all.filter(({ inode }) => inodes.has(inode)))
-      await this.#known.claim(file).catch((error: Error) => skip(file.path, error));
+      await this.#known.resumeAtPosition(file).catch((error: Error) => skip(file.path, error));
     // A file turns out to be truncated. Rescan, because logrotate may have made its copy of that
     // file after we listed the folder.
     if (overwritten() > overwrittenBefore) return this.#scanOnce();
     const byPath = new Map(all.map((file) => [file.path, file]));
     const positions = this.#known.positions();
-    const passed = passedByLinks(positions, matches, neighbours);
-    const { rotated, strays } = sortIntoLogs(all, logPaths(positions), passed);
+    const passed = missedLinkTargets(positions, matches, neighbours);
+    const { rotated, strays } = groupByOriginalPath(all, logPaths(positions), passed);
     if (this.#isResumed) this.#known.skipCopiesReadAsTruncations(rotated);
     const members = await this.#known.members(byPath, [...skipped]);
     const copies = new Set<string>();
@@ -148,7 +162,7 @@ export class FileSet {
         copies,
       );
     }
-    await this.#openStrays(strays.filter(({ id }) => !this.#known.tails.has(id)));
+    await this.#openUnseenArchives(strays.filter(({ id }) => !this.#known.tails.has(id)));
     for (const tail of this.#known.tails.values()) {
       const { path, knownUntilMs } = tail.position;
       if (knownUntilMs !== undefined) continue;
@@ -169,11 +183,13 @@ export class FileSet {
   }
 
   /** Lists the files until two listings in a row agree, because one can miss a file that is being renamed. */
-  async #steadyListing(): Promise<Listing> {
+  async #stableListing(): Promise<Listing> {
     for (let attempt = 1; ; attempt++) {
       const errors = new Map<string, Error>();
-      const matches = await listMatches(this.#settings, this.#context.directory, (path, error) =>
-        errors.set(path, error),
+      const matches = await listMatchingFiles(
+        this.#settings,
+        this.#context.directory,
+        (path, error) => errors.set(path, error),
       );
       const ids = new Set(matches.map(({ id }) => id));
       const births = new Set(matches.map(({ inode, bornMs }) => `${inode} ${bornMs}`));
@@ -187,13 +203,17 @@ export class FileSet {
       ];
       const folders = new Set(departed.map(({ realPath }) => dirname(realPath)));
       const onError = (path: string, error: Error): void => {
-        if (folders.has(path) || departed.some(({ realPath }) => realPath === beforeRotation(path)))
+        if (
+          folders.has(path) ||
+          departed.some(({ realPath }) => realPath === nameBeforeRotation(path))
+        )
           errors.set(path, error);
       };
       const known = this.#known.positions();
       const logs = logPaths(known);
       const isWanted = (path: string): boolean =>
-        folders.has(dirname(path)) || originsOf(path).some((origin) => logs.has(origin.path));
+        folders.has(dirname(path)) ||
+        pathsBeforeRotation(path).some((origin) => logs.has(origin.path));
       const homes = [...new Set(known.map(({ realPath }) => dirname(realPath)))].sort();
       const neighbours = (
         await Promise.all(homes.map((folder) => listFolder(folder, isWanted, onError)))
@@ -210,11 +230,11 @@ export class FileSet {
    * opens rotated files that no scan has seen. Adds the ids of duplicates, which must not be read,
    * to `copies`.
    */
-  async #rotate(log: Log, copies: Set<string>): Promise<void> {
+  async #rotate(log: LogFileGroup, copies: Set<string>): Promise<void> {
     const { logger } = this.#context;
-    const open = (file: Listed): Promise<Content | undefined> =>
+    const open = (file: ListedFile): Promise<FileContent | undefined> =>
       this.#candidates.open(file, (error) => {
-        if (log.isResumed || !COMPRESSED.test(file.path)) this.#warnUnreadable(file, error);
+        if (log.isResumed || !COMPRESSED_SUFFIX.test(file.path)) this.#warnUnreadable(file, error);
       });
     const rotation = await new RotationFinder(log, this.#settings, open).find();
     const { follow, flushAfter } = this.#settings;
@@ -233,13 +253,14 @@ export class FileSet {
       else if (tail?.isOverwritten) {
         logger.warn(
           'a file was truncated or overwritten, and is read from its start; what was not read before is lost',
-          { path: position.path, offset: offsetOf(position) },
+          { path: position.path, offset: readOffsetOf(position) },
         );
         if (status === 'truncated' && rotation.missed.length > 0)
           await this.#known.drop(position, tail);
         else {
-          const cursor = position.cursor && restarted(position.cursor);
-          const knownUntilMs = position.knownUntilMs === undefined ? undefined : latestMs(position);
+          const cursor = position.cursor && cursorAfterTruncation(position.cursor);
+          const knownUntilMs =
+            position.knownUntilMs === undefined ? undefined : lastKnownMs(position);
           await this.#known.follow(tail.id, tail.content, {
             ...position,
             cursor,
@@ -261,33 +282,33 @@ export class FileSet {
   }
 
   /** Opens files such as app-2026-01-31.log.gz that were created and compressed before any scan saw them. */
-  async #openStrays(archives: readonly Listed[]): Promise<void> {
+  async #openUnseenArchives(archives: readonly ListedFile[]): Promise<void> {
     if (archives.length === 0) return;
     const { paths, exclude } = this.#settings;
     const known = this.#known.positions().filter(({ knownUntilMs }) => knownUntilMs !== undefined);
     const newest = new Map(
       known
         .sort((a, b) => a.sequence - b.sequence)
-        .map((each) => [seriesOf(each.realPath), latestMs(each)]),
+        .map((each) => [seriesNameOf(each.realPath), lastKnownMs(each)]),
     );
     const missed = archives.filter(
-      ({ path, modifiedMs }) => modifiedMs > (newest.get(seriesOf(path)) ?? Infinity),
+      ({ path, modifiedMs }) => modifiedMs > (newest.get(seriesNameOf(path)) ?? Infinity),
     );
     if (missed.length === 0) return;
     const globs = { ...this.#settings, paths: paths.map((path) => `${path}.gz`), exclude: [] };
     // Ignore listing errors here, because the main scan has already logged them.
-    const matches = await listMatches(globs, this.#context.directory, () => undefined);
+    const matches = await listMatchingFiles(globs, this.#context.directory, () => undefined);
     for (const file of missed) {
-      const path = beforeCompression(matches.find(({ id }) => id === file.id)?.path ?? '');
+      const path = nameBeforeCompression(matches.find(({ id }) => id === file.id)?.path ?? '');
       if (path === '' || exclude.some((pattern) => pattern.test(path))) continue;
       if (!(await this.#candidates.open(file, (error) => this.#warnUnreadable(file, error))))
         continue;
-      const realPath = beforeCompression(file.path);
+      const realPath = nameBeforeCompression(file.path);
       await this.#known.add(file, this.#candidates.take(file), { path, realPath, knownUntilMs: 0 });
     }
   }
 
-  #warnUnreadable({ path }: Listed, { message }: Error): void {
+  #warnUnreadable({ path }: ListedFile, { message }: Error): void {
     this.#context.logger.warn('a rotated file cannot be read, and may have unread lines', {
       path,
       why: message,
@@ -295,29 +316,29 @@ export class FileSet {
   }
 
   async #openMatches(
-    matches: readonly Listed[],
+    matches: readonly ListedFile[],
     skip: (path: string, error: Error) => void,
   ): Promise<void> {
     const paths = new Set([...matches, ...this.#known.positions()].map(({ path }) => path));
-    const nameOf = ({ path }: Listed): string =>
-      paths.has(beforeRotation(path)) ? beforeRotation(path) : path;
+    const nameOf = ({ path }: ListedFile): string =>
+      paths.has(nameBeforeRotation(path)) ? nameBeforeRotation(path) : path;
     // Rotated files sort before the current file, even if they were modified later.
-    const rank = (file: Listed): number => Number(nameOf(file) === file.path);
+    const rank = (file: ListedFile): number => Number(nameOf(file) === file.path);
     // For each log's path, the latest modification time among the files that we already know.
     const latest = new Map<string, number>();
     for (const each of this.#known.positions())
       if (each.knownUntilMs !== undefined)
-        latest.set(each.path, Math.max(latestMs(each), latest.get(each.path) ?? 0));
+        latest.set(each.path, Math.max(lastKnownMs(each), latest.get(each.path) ?? 0));
     const unknown = matches.filter(({ id }) => !this.#known.tails.has(id));
     for (const file of unknown.sort((a, b) => rank(a) - rank(b) || oldestFirst(a, b))) {
       // Skip an empty rotated file. If logrotate's copytruncate split a line across two files, we
       // can rejoin it only if no other file is read between those two.
       if (this.#known.tails.has(file.id) || (file.size === 0 && rank(file) === 0)) continue;
       try {
-        if (COMPRESSED.test(file.path)) throw new Error('it is compressed');
+        if (COMPRESSED_SUFFIX.test(file.path)) throw new Error('it is compressed');
         const [path, real] = [nameOf(file), await realpath(file.path)];
-        const realPath = path === file.path ? real : beforeRotation(real);
-        await this.#known.add(file, await openContent(file), {
+        const realPath = path === file.path ? real : nameBeforeRotation(real);
+        await this.#known.add(file, await openFileContent(file), {
           path,
           realPath,
           knownUntilMs: latest.get(path),

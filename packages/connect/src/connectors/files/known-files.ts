@@ -1,35 +1,39 @@
 /** Tracks the file source's open files, how far each has been read, and which positions are yet to be committed. */
 import { sep } from 'node:path';
 import type { ClientLogger } from '@relevo/client';
-import { openContent } from './content.ts';
-import type { Content } from './content.ts';
+import { openFileContent } from './content.ts';
+import type { FileContent } from './content.ts';
 import { createdMs } from './listing.ts';
-import type { Listed } from './listing.ts';
-import { isStamped } from './names.ts';
-import { offsetOf } from './position.ts';
-import type { Position } from './position.ts';
+import type { ListedFile } from './listing.ts';
+import { hasTimestampInName } from './names.ts';
+import { readOffsetOf } from './position.ts';
+import type { FilePosition } from './position.ts';
 import { isInPlace } from './rotation.ts';
-import type { Member } from './rotation.ts';
-import type { Settings } from './settings.ts';
-import { Tail } from './tail.ts';
-import { Writers } from './writers.ts';
+import type { TrackedFile } from './rotation.ts';
+import type { FileSourceSettings } from './settings.ts';
+import { FileTail } from './tail.ts';
+import { OpenWriterDetector } from './writers.ts';
 
 /** How long a missing file's position is kept. The file may come back, as when a disk is mounted late. */
 const FORGET_MS = 3_600_000;
 
 export class KnownFiles {
   /** The open files, by their id (device and inode). */
-  readonly tails: Map<string, Tail> = new Map();
-  /** The stored read positions that have not been matched to a file on disk yet, keyed by `Position.sequence`. */
-  readonly unclaimed: Map<number, Position> = new Map();
-  readonly #settings: Settings;
+  readonly tails: Map<string, FileTail> = new Map();
+  /** The stored read positions that have not been matched to a file on disk yet, keyed by `FilePosition.sequence`. */
+  readonly unclaimed: Map<number, FilePosition> = new Map();
+  readonly #settings: FileSourceSettings;
   readonly #logger: ClientLogger;
-  readonly #writers = new Writers();
+  readonly #writers = new OpenWriterDetector();
   /** The changed positions that the next batch will store, by sequence number. */
-  #changes: Record<string, Position | null> = {};
+  #changes: Record<string, FilePosition | null> = {};
   #sequence = 0;
 
-  constructor(settings: Settings, logger: ClientLogger, positions: Iterable<Position>) {
+  constructor(
+    settings: FileSourceSettings,
+    logger: ClientLogger,
+    positions: Iterable<FilePosition>,
+  ) {
     this.#settings = settings;
     this.#logger = logger;
     for (const position of positions) {
@@ -38,13 +42,13 @@ export class KnownFiles {
     }
   }
 
-  takeChanges(): Record<string, Position | null> {
+  takeChanges(): Record<string, FilePosition | null> {
     const changes = this.#changes;
     this.#changes = {};
     return changes;
   }
 
-  positions(): Position[] {
+  positions(): FilePosition[] {
     return [
       ...this.unclaimed.values(),
       ...[...this.tails.values()].map(({ position }) => position),
@@ -53,23 +57,23 @@ export class KnownFiles {
 
   /** Returns each tracked file and its status, grouped by original path: app.log.1 is listed under app.log. */
   async members(
-    listed: ReadonlyMap<string, Listed>,
+    listed: ReadonlyMap<string, ListedFile>,
     unreadable: readonly string[],
-  ): Promise<Map<string, Member[]>> {
+  ): Promise<Map<string, TrackedFile[]>> {
     const ids = new Set([...listed.values()].map(({ id }) => id));
-    const members = [...this.unclaimed.values()].map((position): Member => ({
+    const members = [...this.unclaimed.values()].map((position): TrackedFile => ({
       position,
       status: 'lost',
     }));
     for (const tail of this.tails.values()) {
       const { id, position, content } = tail;
-      let status: Member['status'] = ids.has(id) ? 'renamed' : 'deleted';
+      let status: TrackedFile['status'] = ids.has(id) ? 'renamed' : 'deleted';
       if (listed.get(position.path)?.id === id)
         status = tail.isOverwritten ? 'truncated' : 'current';
       else if (!ids.has(id) && (await tail.isAbandoned())) status = 'finished';
       members.push({ position, id, content, status });
     }
-    const logs = new Map<string, Member[]>();
+    const logs = new Map<string, TrackedFile[]>();
     for (const member of members.sort(bySequence)) {
       const { path } = member.position;
       if (member.content || !isHidden(member.position, unreadable))
@@ -79,13 +83,13 @@ export class KnownFiles {
   }
 
   /** Resumes a file at its stored position. Inodes get reused, so its birth time or content must match as well. */
-  async claim(file: Listed): Promise<void> {
+  async resumeAtPosition(file: ListedFile): Promise<void> {
     for (const position of this.unclaimed.values()) {
       const { inode, bornMs, cursor, sequence, size } = position;
       const hasBirths = bornMs > 0 && file.bornMs > 0;
       if (inode !== file.inode || this.tails.has(file.id)) continue;
       if (hasBirths ? bornMs !== file.bornMs : !cursor) continue;
-      const content = await openContent(file, hasBirths ? size : undefined);
+      const content = await openFileContent(file, hasBirths ? size : undefined);
       const isIntact = !cursor || (hasBirths && content.isPacked) || (await content.has(cursor));
       if (!hasBirths && !isIntact) await content.close();
       else {
@@ -100,20 +104,20 @@ export class KnownFiles {
    * Earlier releases took pm2's rotation for a truncation without a copy, and began the file anew.
    * Such a position has an offset of 0 and the old size. Marks that rotation's copy as read.
    */
-  skipCopiesReadAsTruncations(rotated: ReadonlyMap<string, readonly Listed[]>): void {
+  skipCopiesReadAsTruncations(rotated: ReadonlyMap<string, readonly ListedFile[]>): void {
     for (const tail of this.tails.values()) {
       const { path, cursor, size, knownUntilMs } = tail.position;
       if (cursor?.offset !== 0 || !cursor.needsHole || !size || !knownUntilMs) continue;
       const copy = rotated.get(path)?.find(({ modifiedMs }) => modifiedMs >= knownUntilMs);
-      if (copy && isStamped(copy.path) && this.tails.get(copy.id)?.position.path !== path)
+      if (copy && hasTimestampInName(copy.path) && this.tails.get(copy.id)?.position.path !== path)
         this.update(tail, { size: 0, knownUntilMs: copy.modifiedMs });
     }
   }
 
   async add(
-    file: Listed,
-    content: Content,
-    given: Pick<Position, 'path' | 'realPath' | 'isCopy' | 'knownUntilMs'>,
+    file: ListedFile,
+    content: FileContent,
+    given: Pick<FilePosition, 'path' | 'realPath' | 'isCopy' | 'knownUntilMs'>,
   ): Promise<void> {
     const { size, modifiedMs } = await content.state();
     await this.follow(file.id, content, {
@@ -127,7 +131,7 @@ export class KnownFiles {
     });
   }
 
-  async move(member: Member, heir: Listed, content: Content): Promise<void> {
+  async move(member: TrackedFile, heir: ListedFile, content: FileContent): Promise<void> {
     const { position } = member;
     const { size, modifiedMs } = await content.state();
     const { cursor, knownUntilMs = 0 } = position;
@@ -144,20 +148,20 @@ export class KnownFiles {
     });
   }
 
-  async follow(id: string, content: Content, position: Position): Promise<Tail> {
+  async follow(id: string, content: FileContent, position: FilePosition): Promise<FileTail> {
     const deps = { logger: this.#logger, writers: this.#writers };
-    const tail = new Tail(id, content, position, this.#settings, deps);
+    const tail = new FileTail(id, content, position, this.#settings, deps);
     this.tails.set(id, tail);
     this.#changes[position.sequence] = position;
-    tail.unreadBytes = Math.max(0, (await content.state()).size - offsetOf(position));
+    tail.unreadBytes = Math.max(0, (await content.state()).size - readOffsetOf(position));
     return tail;
   }
 
-  update(tail: Tail, change: Partial<Position> = {}): void {
+  update(tail: FileTail, change: Partial<FilePosition> = {}): void {
     this.#changes[tail.position.sequence] = tail.position = { ...tail.position, ...change };
   }
 
-  async drop({ sequence }: Position, tail?: Tail): Promise<void> {
+  async drop({ sequence }: FilePosition, tail?: FileTail): Promise<void> {
     this.#changes[sequence] = null;
     this.unclaimed.delete(sequence);
     if (tail && this.tails.delete(tail.id)) await tail.content.close();
@@ -186,16 +190,16 @@ export class KnownFiles {
       else if (tail.isDrained && nowMs - tail.aliveAtMs > FORGET_MS) {
         // Check the size again, because the file may have grown since it was read.
         const { size } = await tail.content.state();
-        if (size === tail.unreadBytes + offsetOf(tail.position))
+        if (size === tail.unreadBytes + readOffsetOf(tail.position))
           await this.drop(tail.position, tail);
       }
     }
   }
 }
 
-export const bySequence = (a: { position: Position }, b: { position: Position }): number =>
+export const bySequence = (a: { position: FilePosition }, b: { position: FilePosition }): number =>
   a.position.sequence - b.position.sequence;
 
 /** Whether the position's file is in one of the `unreadable` paths, so that we cannot tell if it still exists. */
-const isHidden = ({ path, realPath }: Position, unreadable: readonly string[]): boolean =>
+const isHidden = ({ path, realPath }: FilePosition, unreadable: readonly string[]): boolean =>
   unreadable.some((each) => [path, realPath].some((own) => (own + sep).startsWith(each + sep)));

@@ -5,9 +5,9 @@ import { join, resolve } from 'node:path';
 import { callbackify } from 'node:util';
 import { glob, isDynamicPattern } from 'tinyglobby';
 import type { FileSystemAdapter } from 'tinyglobby';
-import type { Settings } from './settings.ts';
+import type { FileSourceSettings } from './settings.ts';
 
-export interface Listed {
+export interface ListedFile {
   readonly path: string;
   /** The device and inode, unique while the file is open. The device number may change at a reboot. */
   readonly id: string;
@@ -22,20 +22,20 @@ export interface Listed {
 type OnError = (path: string, error: Error) => void;
 
 export const modifiedMsOf = ({ mtimeNs }: BigIntStats): number => Number(mtimeNs / 1000n) / 1000;
-export const idOf = ({ dev, ino }: BigIntStats): string => `${dev}:${ino}`;
-export const createdMs = (file: Listed): number => file.bornMs || file.modifiedMs;
+export const fileIdOf = ({ dev, ino }: BigIntStats): string => `${dev}:${ino}`;
+export const createdMs = (file: ListedFile): number => file.bornMs || file.modifiedMs;
 
 /** Sorts files by age. Timestamps are coarse, so in a tie app.log.2 counts as older than app.log.1. */
-export const oldestFirst = (a: Listed, b: Listed): number =>
+export const oldestFirst = (a: ListedFile, b: ListedFile): number =>
   a.modifiedMs - b.modifiedMs ||
   a.bornMs - b.bornMs ||
   b.path.localeCompare(a.path, 'en', { numeric: true });
 
-export async function listMatches(
-  { paths, exclude }: Settings,
+export async function listMatchingFiles(
+  { paths, exclude }: FileSourceSettings,
   cwd: string,
   onError: OnError,
-): Promise<Listed[]> {
+): Promise<ListedFile[]> {
   const isWanted = (path: string): boolean => !exclude.some((pattern) => pattern.test(path));
   // Only patterns are globbed, so that a plain path needs no permission to list its folder.
   const globs = paths.filter((path) => isDynamicPattern(path) || path.includes('\\'));
@@ -54,7 +54,7 @@ export async function listFolder(
   folder: string,
   isWanted: (path: string) => boolean,
   onError: OnError,
-): Promise<Listed[]> {
+): Promise<ListedFile[]> {
   const names = (await readdir(folder).catch(reporting(folder, onError))) ?? [];
   return described(names.map((name) => join(folder, name)).filter(isWanted), onError);
 }
@@ -79,11 +79,11 @@ const reportingFileSystem = (onError: OnError): FileSystemAdapter =>
     stat: callbackify((path: string) => stat(path).catch(() => ({ isDirectory: () => true }))),
   }) as unknown as FileSystemAdapter;
 
-async function described(paths: readonly string[], onError: OnError): Promise<Listed[]> {
+async function described(paths: readonly string[], onError: OnError): Promise<ListedFile[]> {
   // If birth times are unsupported, Node.js reports the ctime as the birth time. Test for that on
   // the root folder, where the two times normally differ.
   const root = await stat('/');
-  const files: Listed[] = [];
+  const files: ListedFile[] = [];
   for (const path of [...new Set(paths)].sort()) {
     const stats = await stat(path, { bigint: true }).catch(reporting(path, onError));
     if (!stats?.isFile()) continue;
@@ -91,7 +91,7 @@ async function described(paths: readonly string[], onError: OnError): Promise<Li
     const bornMs = hasBirth ? Number(stats.birthtimeMs) : 0;
     files.push({
       path,
-      id: idOf(stats),
+      id: fileIdOf(stats),
       inode: `${stats.ino}`,
       bornMs,
       modifiedMs: modifiedMsOf(stats),

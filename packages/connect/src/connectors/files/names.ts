@@ -1,7 +1,7 @@
 /** The names that logrotate, Logback, Python and the loggers of Node.js give to rotated files. */
 
-export const GZIP: RegExp = /\.gz$/i;
-export const COMPRESSED: RegExp = /\.(gz|bz2|xz|zst|lz4|zip)$/i;
+export const GZIP_SUFFIX: RegExp = /\.gz$/i;
+export const COMPRESSED_SUFFIX: RegExp = /\.(gz|bz2|xz|zst|lz4|zip)$/i;
 /** Matches the suffix of a rotated file, as in app.log.1, app.log-20260131 and app-2026-01-31.log. */
 const ROTATION = /[._-]\d[\d._T:-]*$|[._-]\d{4}[\d._T:-]*(?=\.\w+$)/;
 /** Matches the time stamps of pm2 (app__2026-01-31_00-00-00.log) and rotating-file-stream (20260131-0000-01-app.log). */
@@ -13,7 +13,7 @@ const NUMBERS = [1, 2, 3].map((digits) => new RegExp(`[._-]?\\d{${digits}}(?=(\\
 /** Logback's name for a file that it is about to compress. */
 const TEMPORARY = /\d{6,}\.tmp$/;
 
-export interface Origin {
+export interface RotationOrigin {
   readonly path: string;
   /**
    * How the file's name relates to `path`, say app.log: `same` for app.log.gz, `rotated` for
@@ -22,24 +22,24 @@ export interface Origin {
   readonly form: 'same' | 'rotated' | 'numbered';
 }
 
-export const beforeRotation = (path: string): string =>
+export const nameBeforeRotation = (path: string): string =>
   path.replace(STAMP.test(path) ? STAMP : ROTATION, '');
-export const beforeCompression = (path: string): string =>
-  path.replace(COMPRESSED, '').replace(TEMPORARY, '');
+export const nameBeforeCompression = (path: string): string =>
+  path.replace(COMPRESSED_SUFFIX, '').replace(TEMPORARY, '');
 /** What all files of a series have in common, such as app.9.log, app.10.log and app-2026-01-31.log.2.gz. */
-export const seriesOf = (path: string): string =>
-  beforeCompression(path).replace(/[._-]?\d+(?=[^/\\]*$)/g, '');
+export const seriesNameOf = (path: string): string =>
+  nameBeforeCompression(path).replace(/[._-]?\d+(?=[^/\\]*$)/g, '');
 /** Whether the name has a time stamp that earlier releases did not take for a rotation. */
-export const isStamped = (path: string): boolean =>
-  [STAMP, LEADING_DATE].some((pattern) => pattern.test(beforeCompression(path)));
+export const hasTimestampInName = (path: string): boolean =>
+  [STAMP, LEADING_DATE].some((pattern) => pattern.test(nameBeforeCompression(path)));
 
 /** The paths that the file may have had before a rotation, the most likely one first. */
-export function originsOf(path: string): Origin[] {
-  const stem = beforeCompression(path);
-  const origins: Origin[] = [
+export function pathsBeforeRotation(path: string): RotationOrigin[] {
+  const stem = nameBeforeCompression(path);
+  const origins: RotationOrigin[] = [
     { path: stem, form: 'same' },
-    { path: beforeRotation(stem), form: 'rotated' },
-    ...[...NUMBERS, LEADING_DATE].map((number): Origin => ({
+    { path: nameBeforeRotation(stem), form: 'rotated' },
+    ...[...NUMBERS, LEADING_DATE].map((number): RotationOrigin => ({
       path: stem.replace(number, ''),
       form: 'numbered',
     })),

@@ -1,8 +1,8 @@
 /** The read position that the file source commits for each file. Older releases did not store the optional fields. */
-import type { Checksum, Mark } from './content.ts';
+import type { Checksum, ContentMark } from './content.ts';
 import type { ParserState } from './entries.ts';
 
-export interface Position {
+export interface FilePosition {
   /** The file's path before any rotation. The files with the same `path` make up a log. */
   readonly path: string;
   /** `path` with symbolic links resolved. Rotated files are searched for in this path's folder. */
@@ -23,11 +23,11 @@ export interface Position {
   readonly isCopy?: boolean;
   readonly missingSinceMs?: number | undefined;
   /** How far the file has been read. Undefined means that nothing has been read. */
-  readonly cursor?: Cursor | undefined;
+  readonly cursor?: ReadCursor | undefined;
 }
 
 /** How far a file has been read: the byte offset, and the parser's state, such as the CSV column names. */
-export interface Cursor extends Readonly<ParserState>, Mark {
+export interface ReadCursor extends Readonly<ParserState>, ContentMark {
   readonly encoding: string;
   readonly checksum?: Checksum | undefined;
   /** The beginning of an unfinished record, saved so that it can be joined with the bytes that follow `offset`. */
@@ -41,4 +41,4 @@ export interface Cursor extends Readonly<ParserState>, Mark {
   readonly firstSize?: number | undefined;
 }
 
-export const offsetOf = ({ cursor }: Position): number => cursor?.offset ?? 0;
+export const readOffsetOf = ({ cursor }: FilePosition): number => cursor?.offset ?? 0;

@@ -2,14 +2,14 @@
 import { Buffer } from 'node:buffer';
 import { crc32 } from 'node:zlib';
 import type { SourceRecord } from '../../connector.ts';
-import { Chunk, encodingOf } from './chunk.ts';
+import { FileChunk, detectEncoding } from './chunk.ts';
 import { FINGERPRINT_BYTES, fingerprintOf } from './content.ts';
-import type { Content, FileState } from './content.ts';
-import { delimiterOf, readRow } from './csv.ts';
-import { Entries, isWholeJson } from './entries.ts';
-import type { Flush } from './entries.ts';
-import type { Cursor, Position } from './position.ts';
-import type { Settings } from './settings.ts';
+import type { FileContent, FileState } from './content.ts';
+import { guessDelimiter, parseCsvRow } from './csv.ts';
+import { EntryParser, isWholeJson } from './entries.ts';
+import type { FlushMode } from './entries.ts';
+import type { ReadCursor, FilePosition } from './position.ts';
+import type { FileSourceSettings } from './settings.ts';
 
 /** The longest unfinished line to store with a file's read position, which is committed as a single record. */
 const CARRIED_BYTES_MAX = 256 * 1024;
@@ -19,7 +19,7 @@ const NO_HEADER = 'the file was truncated, and has lost its header; set "columns
 interface ChunkRead {
   readonly records: SourceRecord[];
   /** The new cursor, or undefined if it has not moved. */
-  readonly cursor?: Cursor;
+  readonly cursor?: ReadCursor;
   readonly isLast: boolean;
   readonly isDrained: boolean;
   readonly hasSplitLine?: boolean;
@@ -27,11 +27,11 @@ interface ChunkRead {
 
 /** Reads and parses the next chunk. Returns undefined if the bytes before the cursor have been overwritten. */
 export async function readChunk(
-  content: Content,
+  content: FileContent,
   file: FileState,
-  position: Position,
-  settings: Settings,
-  { bytesMax, flush }: { bytesMax: number; flush: Flush },
+  position: FilePosition,
+  settings: FileSourceSettings,
+  { bytesMax, flush }: { bytesMax: number; flush: FlushMode },
 ): Promise<ChunkRead | undefined> {
   const { path, cursor: stored } = position;
   if (content.isPacked && stored?.offset === file.size && (!stored.carried || stored.cut))
@@ -40,9 +40,9 @@ export async function readChunk(
   const cursor = stored?.offset ? stored : await firstCursor(content, file, stored, settings);
   if (stored && carriedOf(stored).length > 0 && !stored.cut && !cursor.carried) {
     // The file was truncated in mid-line, and then started afresh. Emit the partial line as it is.
-    const chunk = new Chunk(carriedOf(stored), stored.encoding);
-    const { records } = new Entries(chunk, { ...stored }, settings, key, 'line');
-    return { records, cursor: restarted(stored), isLast: false, isDrained: false };
+    const chunk = new FileChunk(carriedOf(stored), stored.encoding);
+    const { records } = new EntryParser(chunk, { ...stored }, settings, key, 'line');
+    return { records, cursor: cursorAfterTruncation(stored), isLast: false, isDrained: false };
   }
   const { offset, checksum } = cursor;
   const start = Math.min(offset, FINGERPRINT_BYTES);
@@ -52,9 +52,9 @@ export async function readChunk(
   const [carried, fresh] = [carriedOf(cursor), bytes.subarray(start)];
   const all = carried.length > 0 ? Buffer.concat([carried, fresh]) : fresh;
   const isLast = offset + fresh.length >= file.size;
-  const [chunk, state] = [new Chunk(all, cursor.encoding), { ...cursor }];
+  const [chunk, state] = [new FileChunk(all, cursor.encoding), { ...cursor }];
   const sent = cursor.cut === 'unended' ? carried.length / chunk.unitBytes : 0;
-  const entries = new Entries(chunk, state, settings, key, isLast ? flush : 'nothing', sent);
+  const entries = new EntryParser(chunk, state, settings, key, isLast ? flush : 'nothing', sent);
   if (entries.at <= sent && !isLast && fresh.length === settings.maxEntrySize) entries.refuseAll();
   const isDrained = isLast && (entries.at === chunk.units.length || entries.isAtHeader);
   if (entries.at <= sent) return { records: [], isLast, isDrained };
@@ -68,7 +68,7 @@ export async function readChunk(
   // newline. If our last read ended without a newline, it may be a re-saved document, so measure
   // anew.
   const firstSize = cursor.cut === 'unended' ? file.size : (cursor.firstSize ?? file.size);
-  const moved: Cursor = {
+  const moved: ReadCursor = {
     ...state,
     offset: offset + used,
     fingerprint: fingerprintOf(bytes, start + used),
@@ -84,7 +84,7 @@ export async function readChunk(
 }
 
 /** Resets a cursor to offset 0 after its file was truncated. Keeps the CSV header and the line count. */
-export const restarted = (cursor: Cursor): Cursor => ({
+export const cursorAfterTruncation = (cursor: ReadCursor): ReadCursor => ({
   ...cursor,
   offset: 0,
   fingerprint: fingerprintOf(Buffer.alloc(0), 0),
@@ -98,14 +98,14 @@ export const restarted = (cursor: Cursor): Cursor => ({
  * logrotate's copytruncate can split a line between the copy and the emptied live file. Moves the
  * line's first part from the copy's cursor to the live file's cursor, and returns both cursors.
  */
-export async function carriedOver(
-  content: Content,
+export async function carryOverSplitLine(
+  content: FileContent,
   file: FileState,
-  { cursor: stored }: Position,
-  settings: Settings,
-): Promise<[own: Cursor, next: Cursor]> {
+  { cursor: stored }: FilePosition,
+  settings: FileSourceSettings,
+): Promise<[own: ReadCursor, next: ReadCursor]> {
   const cursor = stored?.offset ? stored : await firstCursor(content, file, stored, settings);
-  const next = { ...restarted(cursor), needsHole: settings.skipLines > 0 };
+  const next = { ...cursorAfterTruncation(cursor), needsHole: settings.skipLines > 0 };
   if (cursor.cut) return [cursor, next];
   const rest = await content.read(cursor.offset, file.size - cursor.offset);
   const carried = carry(Buffer.concat([carriedOf(cursor), rest]), 0);
@@ -122,17 +122,17 @@ export async function carriedOver(
  * cursor from before a truncation. Its CSV header and partial line are kept if the text continues.
  */
 async function firstCursor(
-  content: Content,
+  content: FileContent,
   file: FileState,
-  earlier: Cursor | undefined,
-  settings: Settings,
-): Promise<Cursor> {
+  earlier: ReadCursor | undefined,
+  settings: FileSourceSettings,
+): Promise<ReadCursor> {
   let hole = await content.leadingZeros(file);
   // In UTF-16, the last of these zero bytes may be the first half of a character.
-  const even = encodingOf(await content.read(hole - (hole % 2), 4), settings.encoding);
+  const even = detectEncoding(await content.read(hole - (hole % 2), 4), settings.encoding);
   if (even.encoding.startsWith('utf-16')) hole -= hole % 2;
   const head = await content.read(hole, HEADER_BYTES);
-  const { encoding, markBytes } = encodingOf(head, settings.encoding);
+  const { encoding, markBytes } = detectEncoding(head, settings.encoding);
   const isContinued =
     earlier !== undefined &&
     (hole > 0 || !(earlier.needsHole || markBytes > 0 || beginsAnew(head, earlier, settings)));
@@ -140,7 +140,7 @@ async function firstCursor(
   const needsHeader = hole > 0 && settings.format === 'csv' && settings.columns === undefined;
   const lacksHeader =
     needsHeader &&
-    firstFields(new Chunk(head, encoding), settings).some((field) => /^\s*-?\d/.test(field));
+    firstFields(new FileChunk(head, encoding), settings).some((field) => /^\s*-?\d/.test(field));
   return {
     ...(isContinued
       ? earlier
@@ -152,24 +152,24 @@ async function firstCursor(
 }
 
 /** Guesses whether a truncated file now holds a new document, for example because it repeats the CSV header. */
-function beginsAnew(head: Buffer, earlier: Cursor, settings: Settings): boolean {
-  const chunk = new Chunk(head, earlier.encoding);
+function beginsAnew(head: Buffer, earlier: ReadCursor, settings: FileSourceSettings): boolean {
+  const chunk = new FileChunk(head, earlier.encoding);
   if (settings.format === 'jsonl')
-    return isWholeJson(new Chunk(carriedOf(earlier), earlier.encoding).units);
+    return isWholeJson(new FileChunk(carriedOf(earlier), earlier.encoding).units);
   const fields = firstFields(chunk, settings);
   const names = earlier.columns?.filter(Boolean) ?? [];
   const repeated = names.filter((name) => fields.some((field) => field.trim() === name));
   return names.length > 0 && (repeated.length >= names.length / 2 || /^"?sep=/i.test(chunk.units));
 }
 
-const firstFields = (chunk: Chunk, { delimiter }: Settings): readonly string[] =>
-  readRow(chunk, 0, delimiter ?? delimiterOf(chunk.units, 0)).fields;
+const firstFields = (chunk: FileChunk, { delimiter }: FileSourceSettings): readonly string[] =>
+  parseCsvRow(chunk, 0, delimiter ?? guessDelimiter(chunk.units, 0)).fields;
 
 /** Returns the partial line that is saved in the cursor. It is empty if the cursor has moved since the save. */
-const carriedOf = ({ carried, offset }: Cursor): Buffer =>
+const carriedOf = ({ carried, offset }: ReadCursor): Buffer =>
   Buffer.from(carried?.before === offset ? carried.base64 : '', 'base64');
 
-const carry = (bytes: Buffer, before: number): Cursor['carried'] =>
+const carry = (bytes: Buffer, before: number): ReadCursor['carried'] =>
   bytes.length > 0 && bytes.length <= CARRIED_BYTES_MAX
     ? { base64: bytes.toString('base64'), before }
     : undefined;

@@ -9,63 +9,63 @@
  * - a file that is older than the pipeline, or unrelated: it is ignored.
  */
 import { FatalError } from '../../errors.ts';
-import type { Content } from './content.ts';
-import type { Listed } from './listing.ts';
-import { COMPRESSED, GZIP } from './names.ts';
-import type { Origin } from './names.ts';
-import { offsetOf } from './position.ts';
-import type { Position } from './position.ts';
-import type { Settings } from './settings.ts';
+import type { FileContent } from './content.ts';
+import type { ListedFile } from './listing.ts';
+import { COMPRESSED_SUFFIX, GZIP_SUFFIX } from './names.ts';
+import type { RotationOrigin } from './names.ts';
+import { readOffsetOf } from './position.ts';
+import type { FilePosition } from './position.ts';
+import type { FileSourceSettings } from './settings.ts';
 
-export interface Rotated extends Listed {
-  readonly form: Origin['form'];
+export interface RotatedFile extends ListedFile {
+  readonly form: RotationOrigin['form'];
   readonly isFollowed: boolean;
 }
 
-export interface Member {
-  readonly position: Position;
+export interface TrackedFile {
+  readonly position: FilePosition;
   /** What became of the file. `finished`: deleted and fully read. `lost`: it vanished while no worker ran. */
   readonly status: 'current' | 'truncated' | 'renamed' | 'deleted' | 'finished' | 'lost';
   /** The open file's id. Like `content`, it is missing if the status is `lost`. */
   readonly id?: string;
-  readonly content?: Content;
+  readonly content?: FileContent;
 }
 
-export interface Log {
+export interface LogFileGroup {
   /** The files of this log that we already have a read position for, oldest first. */
-  readonly members: readonly Member[];
-  readonly rotated: readonly Rotated[];
+  readonly members: readonly TrackedFile[];
+  readonly rotated: readonly RotatedFile[];
   /** The live file: app.log itself, as opposed to a rotated file such as app.log.1. */
-  readonly current: Listed | undefined;
+  readonly current: ListedFile | undefined;
   /** Whether this is the first scan since the worker started, so rotations may have happened unobserved. */
   readonly isResumed: boolean;
 }
 
 export interface Rotation {
-  readonly copies: ReadonlySet<Rotated>;
-  readonly heirs: ReadonlyMap<Member, Rotated>;
-  readonly missed: readonly Rotated[];
+  readonly copies: ReadonlySet<RotatedFile>;
+  readonly heirs: ReadonlyMap<TrackedFile, RotatedFile>;
+  readonly missed: readonly RotatedFile[];
   readonly isByCopy: boolean;
 }
 
 /** Opens a file. Resolves to undefined if it is unreadable or still being compressed. */
-type Open = (file: Listed) => Promise<Content | undefined>;
+type Open = (file: ListedFile) => Promise<FileContent | undefined>;
 
-export const isInPlace = ({ status }: Member): boolean =>
+export const isInPlace = ({ status }: TrackedFile): boolean =>
   status === 'current' || status === 'truncated';
 
-export const latestMs = ({ knownUntilMs = 0, modifiedMs, createdMs }: Position): number =>
+export const lastKnownMs = ({ knownUntilMs = 0, modifiedMs, createdMs }: FilePosition): number =>
   Math.max(knownUntilMs, modifiedMs ?? createdMs);
 
 export class RotationFinder {
-  readonly #log: Log;
-  readonly #settings: Settings;
+  readonly #log: LogFileGroup;
+  readonly #settings: FileSourceSettings;
   readonly #open: Open;
-  readonly #heirs = new Map<Member, Rotated>();
-  readonly #missed: Rotated[] = [];
-  readonly #copies = new Set<Rotated>();
+  readonly #continuations = new Map<TrackedFile, RotatedFile>();
+  readonly #missed: RotatedFile[] = [];
+  readonly #copies = new Set<RotatedFile>();
 
-  constructor(log: Log, settings: Settings, open: Open) {
+  constructor(log: LogFileGroup, settings: FileSourceSettings, open: Open) {
     this.#log = log;
     this.#settings = settings;
     this.#open = open;
@@ -75,8 +75,8 @@ export class RotationFinder {
     const { members } = this.#log;
     const newest = members.find(isInPlace) ?? members.at(-1);
     for (const member of members) {
-      const heir = await this.#heirOf(member);
-      if (heir !== undefined) this.#heirs.set(member, heir);
+      const heir = await this.#continuationOf(member);
+      if (heir !== undefined) this.#continuations.set(member, heir);
     }
     for (const member of members) await this.#refuseUnreadable(member, member === newest);
     if (newest !== undefined) await this.#findMissed(newest);
@@ -86,15 +86,15 @@ export class RotationFinder {
       (isInPlace(newest) || newest.position.isCopy === true);
     // Loggers compress their older files, although an archive may have the later time.
     const missed = this.#missed.toSorted(
-      (a, b) => Number(GZIP.test(b.path)) - Number(GZIP.test(a.path)),
+      (a, b) => Number(GZIP_SUFFIX.test(b.path)) - Number(GZIP_SUFFIX.test(a.path)),
     );
-    return { copies: this.#copies, heirs: this.#heirs, missed, isByCopy };
+    return { copies: this.#copies, heirs: this.#continuations, missed, isByCopy };
   }
 
-  async #heirOf(member: Member): Promise<Rotated | undefined> {
+  async #continuationOf(member: TrackedFile): Promise<RotatedFile | undefined> {
     const { position, status } = member;
     const { cursor, knownUntilMs, createdMs, modifiedMs = createdMs } = position;
-    const offset = offsetOf(position);
+    const offset = readOffsetOf(position);
     // All files of a log may have the same header. So we can recognize this file by its content
     // only if we have read more than the header.
     const isDistinct = offset > 0 && (cursor?.lines ?? 0) > this.#settings.skipLines + 1;
@@ -102,8 +102,8 @@ export class RotationFinder {
     if (status === 'current' && (isDistinct || knownUntilMs === undefined)) return undefined;
     if (position.missingSinceMs !== undefined && !(isDistinct && knownUntilMs !== undefined))
       return undefined;
-    let shorter: Rotated | undefined;
-    for (const file of this.#unexplained()) {
+    let shorter: RotatedFile | undefined;
+    for (const file of this.#unmatchedFiles()) {
       // Whether `file`, going by its name and mtime, is the compressed form of our vanished file.
       const isSame =
         !isInPlace(member) &&
@@ -111,7 +111,7 @@ export class RotationFinder {
       if (!isSame && file.modifiedMs <= (knownUntilMs ?? createdMs)) continue;
       // A file that was complete before ours was created holds earlier lines.
       if (offset === 0 && !isSame && Math.floor(file.modifiedMs) <= position.bornMs) continue;
-      if (!isDistinct && !this.#belongs(file, member)) continue;
+      if (!isDistinct && !this.#isRotatedFromLog(file, member)) continue;
       if (!isDistinct && !isInPlace(member) && file.modifiedMs < modifiedMs) continue;
       const content = await this.#open(file);
       if (content === undefined) continue;
@@ -126,26 +126,32 @@ export class RotationFinder {
       const isEarlier =
         Math.max(writtenMs, content.isPacked ? 0 : file.bornMs) <= modifiedMs ||
         (status === 'truncated' && file.bornMs > 0 && file.bornMs < Math.floor(modifiedMs));
-      if (status !== 'current' && size < offset && isEarlier && this.#belongs(file, member))
+      if (
+        status !== 'current' &&
+        size < offset &&
+        isEarlier &&
+        this.#isRotatedFromLog(file, member)
+      )
         shorter = file;
     }
     return shorter;
   }
 
-  async #findMissed(newest: Member): Promise<void> {
+  async #findMissed(newest: TrackedFile): Promise<void> {
     const { position, content } = newest;
-    const heir = this.#heirs.get(newest);
+    const heir = this.#continuations.get(newest);
     // Positions stored by older releases lack `modifiedMs`, so use the file's current mtime.
     const ownMs = position.modifiedMs ?? (heir ?? (await content?.state()))?.modifiedMs ?? 0;
     const hasRotated = this.#hasRotated(newest);
-    for (const file of this.#unexplained()) {
+    for (const file of this.#unmatchedFiles()) {
       if (file.modifiedMs <= (position.knownUntilMs ?? 0)) continue;
       // A logger may write its next file while it compresses the last, so
       // an archive's time is only compared with those of archives.
-      const isComparable = heir && (GZIP.test(file.path) || !GZIP.test(heir.path));
-      const sinceMs = Math.max(latestMs(position), ownMs, isComparable ? heir.modifiedMs : 0);
-      const isMissed = hasRotated && file.modifiedMs >= sinceMs && this.#belongs(file, newest);
-      if (!isMissed && COMPRESSED.test(file.path)) continue;
+      const isComparable = heir && (GZIP_SUFFIX.test(file.path) || !GZIP_SUFFIX.test(heir.path));
+      const sinceMs = Math.max(lastKnownMs(position), ownMs, isComparable ? heir.modifiedMs : 0);
+      const isMissed =
+        hasRotated && file.modifiedMs >= sinceMs && this.#isRotatedFromLog(file, newest);
+      if (!isMissed && COMPRESSED_SUFFIX.test(file.path)) continue;
       if (await this.#isCopy(file)) this.#copies.add(file);
       else if (isMissed && (await this.#open(file))) this.#missed.push(file);
       // The live file was truncated during this scan, and `file` may be logrotate's copy of it.
@@ -156,12 +162,12 @@ export class RotationFinder {
     }
   }
 
-  #hasRotated(member: Member): boolean {
-    return this.#heirs.has(member) || member.status !== 'current';
+  #hasRotated(member: TrackedFile): boolean {
+    return this.#continuations.has(member) || member.status !== 'current';
   }
 
   /** Whether the logger has left the live file as it is, and gone on in `file`, as winston-daily-rotate-file does at `maxSize`. */
-  async #isSuccessor(file: Rotated, { position, content }: Member): Promise<boolean> {
+  async #isSuccessor(file: RotatedFile, { position, content }: TrackedFile): Promise<boolean> {
     if (file.path.replace(/\.\d{1,3}$/, '') !== position.realPath) return false;
     const live = await content?.state();
     if (!live?.size || file.bornMs <= position.bornMs || file.modifiedMs <= live.modifiedMs)
@@ -169,8 +175,8 @@ export class RotationFinder {
     return (await this.#open(file)) !== undefined;
   }
 
-  #unexplained(): Rotated[] {
-    const taken = new Set([...this.#heirs.values(), ...this.#copies]);
+  #unmatchedFiles(): RotatedFile[] {
+    const taken = new Set([...this.#continuations.values(), ...this.#copies]);
     return this.#log.rotated.filter(
       (file) => !file.isFollowed && !taken.has(file) && !isUnreadable(file),
     );
@@ -180,15 +186,18 @@ export class RotationFinder {
    * Whether `file` was rotated from this log, say app.log. A name like app2.log is ambiguous: it
    * counts only if app.log has rotated to such a name before, or vanished and `file` is compressed.
    */
-  #belongs(file: Rotated, member: Member): boolean {
-    const own = [...this.#log.rotated.filter((each) => each.isFollowed), ...this.#heirs.values()];
+  #isRotatedFromLog(file: RotatedFile, member: TrackedFile): boolean {
+    const own = [
+      ...this.#log.rotated.filter((each) => each.isFollowed),
+      ...this.#continuations.values(),
+    ];
     if (file.form !== 'numbered' || own.some(({ form }) => form === 'numbered')) return true;
     const hasVanished = !isInPlace(member) && member.status !== 'renamed';
-    return hasVanished && !member.position.missingSinceMs && COMPRESSED.test(file.path);
+    return hasVanished && !member.position.missingSinceMs && COMPRESSED_SUFFIX.test(file.path);
   }
 
   /** Whether `file` is a copy or gzip archive of another file that we read, so its lines would be duplicates. */
-  async #isCopy(file: Rotated, seeker?: Member): Promise<boolean> {
+  async #isCopy(file: RotatedFile, seeker?: TrackedFile): Promise<boolean> {
     const { current, members } = this.#log;
     const content = await this.#open(file);
     if (content === undefined) return false;
@@ -200,9 +209,13 @@ export class RotationFinder {
       return isCopy;
     }
     if (end.offset === 0) return seeker === undefined && this.#hasEmptyOriginal();
-    const originals: { content?: Content | undefined; status?: Member['status'] }[] =
+    const originals: { content?: FileContent | undefined; status?: TrackedFile['status'] }[] =
       members.filter((member) => member.status !== 'finished');
-    for (const other of [...this.#heirs.values(), ...this.#missed, ...(current ? [current] : [])])
+    for (const other of [
+      ...this.#continuations.values(),
+      ...this.#missed,
+      ...(current ? [current] : []),
+    ])
       originals.push({ content: await this.#open(other) });
     for (const { content: original, status } of originals) {
       if (original === undefined || original.isPacked || !(await original.has(end))) continue;
@@ -224,24 +237,24 @@ export class RotationFinder {
     return false;
   }
 
-  async #refuseUnreadable(member: Member, isNewest: boolean): Promise<void> {
+  async #refuseUnreadable(member: TrackedFile, isNewest: boolean): Promise<void> {
     const { position, status, content } = member;
     const { rotated, isResumed } = this.#log;
     const archives = rotated.filter(
       (file) =>
         isUnreadable(file) &&
-        this.#belongs(file, member) &&
+        this.#isRotatedFromLog(file, member) &&
         !this.#settings.exclude.some((pattern) => pattern.test(file.path)),
     );
     if (archives.length === 0 || position.missingSinceMs !== undefined) return;
-    const heir = this.#heirs.get(member);
-    const isUnread = offsetOf(position) === 0 && position.knownUntilMs !== undefined;
-    let unread: Rotated[] = [];
+    const heir = this.#continuations.get(member);
+    const isUnread = readOffsetOf(position) === 0 && position.knownUntilMs !== undefined;
+    let unread: RotatedFile[] = [];
     if (status === 'lost' || (isResumed && (status === 'truncated' || (isNewest && isUnread)))) {
-      const hasRest = !heir && status === 'lost' && offsetOf(position) < (position.size ?? 0);
+      const hasRest = !heir && status === 'lost' && readOffsetOf(position) < (position.size ?? 0);
       unread = archives.filter(
         ({ modifiedMs }) =>
-          modifiedMs > latestMs(position) || (hasRest && modifiedMs === position.modifiedMs),
+          modifiedMs > lastKnownMs(position) || (hasRest && modifiedMs === position.modifiedMs),
       );
     } else if (isNewest && content && !isInPlace(member)) {
       // Find archives with lines that we cannot read. If our file was compressed and deleted, its
@@ -257,4 +270,5 @@ export class RotationFinder {
   }
 }
 
-const isUnreadable = ({ path }: Listed): boolean => COMPRESSED.test(path) && !GZIP.test(path);
+const isUnreadable = ({ path }: ListedFile): boolean =>
+  COMPRESSED_SUFFIX.test(path) && !GZIP_SUFFIX.test(path);

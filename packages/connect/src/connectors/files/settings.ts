@@ -2,9 +2,15 @@
 import { hostname } from 'node:os';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { z } from 'zod';
-import { count, duration, flag, oneOrMore, size } from '../../pipeline/settings.ts';
+import {
+  countSetting,
+  durationSetting,
+  booleanSetting,
+  oneOrMore,
+  sizeSetting,
+} from '../../pipeline/settings.ts';
 
-export interface Settings {
+export interface FileSourceSettings {
   readonly paths: readonly string[];
   readonly exclude: readonly RegExp[];
   readonly host: string;
@@ -56,7 +62,7 @@ const pathEnd = z
     return new RegExp(`(^|/)${source}$`);
   });
 
-export const SETTINGS: z.ZodType<Settings> = z
+export const FILE_SOURCE_SETTINGS: z.ZodType<FileSourceSettings> = z
   .strictObject({
     paths: oneOrMore(z.string().min(1)),
     exclude: oneOrMore(pathEnd).default([]),
@@ -64,24 +70,24 @@ export const SETTINGS: z.ZodType<Settings> = z
       .string()
       .regex(/^[\w.-]{1,150}$/, 'use up to 150 letters, digits, ".", "_" and "-"')
       .prefault(hostname),
-    follow: flag.default(true),
+    follow: booleanSetting.default(true),
     format: z.enum(['lines', 'jsonl', 'csv']).default('lines'),
     encoding: z
       .string()
       .toLowerCase()
       .regex(ENCODING, 'use utf-8, utf-16le, utf-16be, windows-125N or iso-8859-N')
       .optional(),
-    skipLines: count.or(z.literal(0)).default(0),
+    skipLines: countSetting.or(z.literal(0)).default(0),
     entryStart: pattern.optional(),
-    keepCarriageReturn: flag.optional(),
+    keepCarriageReturn: booleanSetting.optional(),
     delimiter: z
       .string()
       .regex(/^[^"\r\n\P{ASCII}]$/u, 'use one ASCII character, such as ";" or "\\t"')
       .optional(),
     columns: oneOrMore(z.string().min(1)).optional(),
-    flushAfter: duration.optional(),
-    lineEndTimeout: duration.optional(),
-    maxEntrySize: size
+    flushAfter: durationSetting.optional(),
+    lineEndTimeout: durationSetting.optional(),
+    maxEntrySize: sizeSetting
       .refine((bytes) => bytes >= 1024 && bytes <= BATCH_BYTES_MAX / 2, 'use 1KiB to 16MiB')
       .default(4 * 1024 * 1024),
   })

@@ -8,13 +8,13 @@ import type {
   SourceRecord,
 } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
-import { checked } from '../../pipeline/settings.ts';
-import { named } from '../../targets/targets.ts';
-import type { Targeted } from '../../targets/targets.ts';
+import { parseSettings } from '../../pipeline/settings.ts';
+import { namedTargets } from '../../targets/targets.ts';
+import type { ConnectorWithTargets } from '../../targets/targets.ts';
 import { FileSet } from './file-set.ts';
-import { SETTINGS } from './settings.ts';
-import type { Settings } from './settings.ts';
-import type { Position } from './position.ts';
+import { FILE_SOURCE_SETTINGS } from './settings.ts';
+import type { FileSourceSettings } from './settings.ts';
+import type { FilePosition } from './position.ts';
 
 const POLL_MS = 200;
 /** The pause between two scans grows by this multiple of a scan's duration, which limits the CPU load. */
@@ -35,11 +35,14 @@ source:
   # host: web-1 # default: the name of this machine
 `;
 
-export const create: ConnectorFactory<Source<Position> & Targeted> = (given, context) => {
-  const settings = checked(SETTINGS, given);
+export const create: ConnectorFactory<Source<FilePosition> & ConnectorWithTargets> = (
+  given,
+  context,
+) => {
+  const settings = parseSettings(FILE_SOURCE_SETTINGS, given);
   return {
     host: settings.host,
-    targets: named('reads', 'path', settings.paths),
+    targets: namedTargets('reads', 'path', settings.paths),
     pollIntervalMs: PAUSE_MS_MAX,
     read: (positions, signal) => read(settings, context, positions, signal),
     async check() {
@@ -75,11 +78,11 @@ export const create: ConnectorFactory<Source<Position> & Targeted> = (given, con
 };
 
 async function* read(
-  settings: Settings,
+  settings: FileSourceSettings,
   context: ConnectorContext,
-  positions: ReadonlyMap<string, Position>,
+  positions: ReadonlyMap<string, FilePosition>,
   signal: AbortSignal,
-): AsyncIterable<SourceBatch<Position>> {
+): AsyncIterable<SourceBatch<FilePosition>> {
   const files = new FileSet(settings, context, positions.values());
   try {
     for (let isFirst = positions.size === 0; !signal.aborted; isFirst = false) {
@@ -114,5 +117,5 @@ async function* read(
   }
 }
 
-const noMatch = ({ paths }: Settings, { directory }: ConnectorContext): string =>
+const noMatch = ({ paths }: FileSourceSettings, { directory }: ConnectorContext): string =>
   `no file matches ${paths.join(', ')} (from ${directory}); for the files in a folder, write FOLDER/*`;

@@ -2,13 +2,13 @@
 import { defined } from '@relevo/base/assert';
 import type { ClientLogger } from '@relevo/client';
 import type { SourceRecord } from '../../connector.ts';
-import type { Content, FileState, Mark } from './content.ts';
-import type { Flush } from './entries.ts';
-import { offsetOf } from './position.ts';
-import type { Position } from './position.ts';
-import { carriedOver, readChunk } from './read-chunk.ts';
-import type { Settings } from './settings.ts';
-import type { Writers } from './writers.ts';
+import type { FileContent, FileState, ContentMark } from './content.ts';
+import type { FlushMode } from './entries.ts';
+import { readOffsetOf } from './position.ts';
+import type { FilePosition } from './position.ts';
+import { carryOverSplitLine, readChunk } from './read-chunk.ts';
+import type { FileSourceSettings } from './settings.ts';
+import type { OpenWriterDetector } from './writers.ts';
 
 const CHUNK_BYTES = 120 * 1024;
 /**
@@ -19,9 +19,9 @@ const [SMALL_BYTES, LARGE_BYTES] = [1024 * 1024, 64 * 1024 * 1024];
 /** Unless a file is small, the next check of its checksum waits this many times as long as the last one took. */
 const COMPARISON_FACTOR = 50;
 
-export interface TailDeps {
+export interface FileTailDeps {
   readonly logger: ClientLogger;
-  readonly writers: Writers;
+  readonly writers: OpenWriterDetector;
 }
 
 interface Seen extends FileState {
@@ -29,14 +29,14 @@ interface Seen extends FileState {
   readonly hasGrown: boolean;
   quietMs: number;
   /** The `flush` mode of the last read, if it found no records. That read is not repeated until the file changes. */
-  fruitless?: Flush | undefined;
+  fruitless?: FlushMode | undefined;
   isCompared?: boolean;
   /** Whether the unterminated last line is held back because a writer has the file open. */
   isHeld?: boolean;
 }
 
-export class Tail {
-  position: Position;
+export class FileTail {
+  position: FilePosition;
   /** The bytes that were left to read after the last `read`. */
   unreadBytes = 0;
   /** Whether the file has been read to its current end. */
@@ -48,13 +48,13 @@ export class Tail {
   /** When the file last appeared in a directory listing or yielded records. Used to close files that are gone. */
   aliveAtMs: number = Date.now();
   readonly id: string;
-  readonly content: Content;
-  readonly #settings: Settings;
-  readonly #deps: TailDeps;
+  readonly content: FileContent;
+  readonly #settings: FileSourceSettings;
+  readonly #deps: FileTailDeps;
   /** When we began waiting for this rotated file's incomplete last record to be finished. */
   #heldSinceMs: number | undefined;
   #seen: Seen | undefined;
-  #pinned: Mark | undefined;
+  #pinned: ContentMark | undefined;
   #nextComparisonMs = 0;
   /** Whether some process had this CSV file open for writing when we first saw the file grow. */
   #wasKeptOpen: boolean | undefined;
@@ -62,10 +62,10 @@ export class Tail {
 
   constructor(
     id: string,
-    content: Content,
-    position: Position,
-    settings: Settings,
-    deps: TailDeps,
+    content: FileContent,
+    position: FilePosition,
+    settings: FileSourceSettings,
+    deps: FileTailDeps,
   ) {
     this.id = id;
     this.content = content;
@@ -75,14 +75,14 @@ export class Tail {
   }
 
   /** Whether this file (say app.log.1) must be read further before newer ones (app.log), to keep lines in order. */
-  get comesFirst(): boolean {
+  get mustBeReadFirst(): boolean {
     const writtenOnMs = (this.#seen?.sinceMs ?? 0) - (this.#heldSinceMs ?? Infinity);
     return !this.isDrained && !this.#seen?.isHeld && writtenOnMs < this.#settings.flushAfter;
   }
 
   /** Whether the file may have been truncated, so we must scan its folder for a rotated copy before reading on. */
   get needsListing(): boolean {
-    return this.isOverwritten || (offsetOf(this.position) === 0 && this.#pinned === undefined);
+    return this.isOverwritten || (readOffsetOf(this.position) === 0 && this.#pinned === undefined);
   }
 
   /** Whether the file is deleted, fully read, and apparently no longer written to. */
@@ -93,12 +93,12 @@ export class Tail {
   }
 
   /** If reading has not begun yet, remembers a hash of the file's last bytes, to detect a later truncation. */
-  async pin(): Promise<void> {
-    if (offsetOf(this.position) === 0) this.#pinned = await this.content.end();
+  async pinFingerprint(): Promise<void> {
+    if (readOffsetOf(this.position) === 0) this.#pinned = await this.content.end();
   }
 
   /** Stats the file. The next `read` goes no further than the size found here. */
-  async look(): Promise<void> {
+  async stat(): Promise<void> {
     const [before, nowMs] = [this.#seen, Date.now()];
     const state = await this.content.state();
     // When the file last changed. Prefer our own clock, because the mtime may come from a file
@@ -112,12 +112,12 @@ export class Tail {
   }
 
   /** Reads more records, or returns undefined if it cannot. If this file is app.log.1, `next` is app.log. */
-  async read(next: Tail | undefined): Promise<SourceRecord[] | undefined> {
+  async read(next: FileTail | undefined): Promise<SourceRecord[] | undefined> {
     const seen = defined(this.#seen, 'the state of a file');
     const isRotated = next !== undefined && this.isRenamed;
     const heir = this.position.isCopy && !next?.position.cursor ? next : undefined;
-    if (!this.isRenamed) await this.#compare(seen);
-    const isUnpinned = offsetOf(this.position) === 0 && !this.#pinned?.offset && seen.size > 0;
+    if (!this.isRenamed) await this.#detectOverwrite(seen);
+    const isUnpinned = readOffsetOf(this.position) === 0 && !this.#pinned?.offset && seen.size > 0;
     if (this.isOverwritten || isUnpinned) {
       this.isDrained = false;
       return undefined;
@@ -131,11 +131,11 @@ export class Tail {
     else this.content.release();
     if (this.isDrained) this.#heldSinceMs = undefined;
     else if (!records && next) this.#heldSinceMs ??= Date.now();
-    this.unreadBytes = Math.max(0, seen.size - offsetOf(this.position));
+    this.unreadBytes = Math.max(0, seen.size - readOffsetOf(this.position));
     return records;
   }
 
-  async #readEntries(seen: Seen, flush: Flush): Promise<SourceRecord[] | undefined> {
+  async #readEntries(seen: Seen, flush: FlushMode): Promise<SourceRecord[] | undefined> {
     if (seen.fruitless === flush || seen.fruitless === 'line') return undefined;
     const { content, position } = this;
     const { maxEntrySize, format } = this.#settings;
@@ -144,7 +144,7 @@ export class Tail {
       const read = await readChunk(content, seen, position, this.#settings, { bytesMax, flush });
       this.isDrained = false;
       if (read === undefined) this.isOverwritten = true;
-      if (offsetOf(position) === 0 && this.#pinned && !(await content.has(this.#pinned)))
+      if (readOffsetOf(position) === 0 && this.#pinned && !(await content.has(this.#pinned)))
         this.#pinned = undefined;
       if (read === undefined || this.needsListing) return undefined;
       this.isDrained = read.isDrained;
@@ -164,9 +164,14 @@ export class Tail {
     return undefined;
   }
 
-  async #handOver(seen: Seen, heir: Tail): Promise<SourceRecord[] | undefined> {
+  async #handOver(seen: Seen, heir: FileTail): Promise<SourceRecord[] | undefined> {
     if (this.needsListing) return undefined;
-    const [own, cursor] = await carriedOver(this.content, seen, this.position, this.#settings);
+    const [own, cursor] = await carryOverSplitLine(
+      this.content,
+      seen,
+      this.position,
+      this.#settings,
+    );
     this.position = { ...this.position, cursor: own, isCopy: false };
     heir.position = { ...heir.position, cursor };
     seen.fruitless = undefined;
@@ -193,11 +198,11 @@ export class Tail {
   }
 
   #hasWriter({ sinceMs }: Seen): Promise<boolean> {
-    return this.#deps.writers.has(this.id, this.position.realPath, sinceMs);
+    return this.#deps.writers.isOpenForWriting(this.id, this.position.realPath, sinceMs);
   }
 
   /** Rereads the part of the file that was already emitted, and sets `isOverwritten` if its checksum has changed. */
-  async #compare(seen: Seen): Promise<void> {
+  async #detectOverwrite(seen: Seen): Promise<void> {
     const { cursor, version } = this.position;
     seen.isCompared ||=
       !cursor?.offset || (version === seen.version && cursor.checksum?.to === cursor.offset);
@@ -220,6 +225,6 @@ export class Tail {
   }
 
   #warn(text: string): void {
-    this.#deps.logger.warn(text, { path: this.position.path, offset: offsetOf(this.position) });
+    this.#deps.logger.warn(text, { path: this.position.path, offset: readOffsetOf(this.position) });
   }
 }

@@ -2,18 +2,18 @@
 import { constants } from 'node:fs';
 import { lstat, readdir, readlink, stat } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
-import { idOf } from './listing.ts';
+import { fileIdOf } from './listing.ts';
 
 /** A scan of /proc is cached for this many times as long as it took. */
 const REUSE_FACTOR = 20;
 /** Errors in /proc that mean that the process has exited, has closed the file, or belongs to another user. */
 const INVISIBLE = new Set(['ENOENT', 'ESRCH', 'EACCES', 'EPERM', 'ESTALE']);
 
-export class Writers {
+export class OpenWriterDetector {
   #last: { startedMs: number; expiresMs: number; links: Map<string, string[]> } | undefined;
 
   /** Whether any process has the file `id` open for writing. `changedMs` is when the file last changed. */
-  async has(id: string, path: string, changedMs: number): Promise<boolean> {
+  async isOpenForWriting(id: string, path: string, changedMs: number): Promise<boolean> {
     if (await this.#isListed(id, path)) return true;
     const startedMs = Date.now();
     if (this.#last && this.#last.startedMs > changedMs && startedMs < this.#last.expiresMs)
@@ -31,7 +31,7 @@ export class Writers {
   async #isListed(id: string, path: string): Promise<boolean> {
     for (const link of partsOf(path).flatMap((part) => this.#last?.links.get(part) ?? [])) {
       const stats = await visible(stat(link, { bigint: true }));
-      if (stats && idOf(stats) === id && (await isForWriting(link))) return true;
+      if (stats && fileIdOf(stats) === id && (await isForWriting(link))) return true;
     }
     return false;
   }

@@ -4,9 +4,9 @@
  */
 import type { SinkRecord } from '../../connector.ts';
 import { RefusedError } from '../../errors.ts';
-import { AttemptError } from './endpoint.ts';
+import { RequestFailedError } from './endpoint.ts';
 
-export class Attempts {
+export class FailedRequestCounter {
   readonly #limit: number;
   /** The failed requests by offset. */
   readonly #counts = new Map<number, number>();
@@ -28,7 +28,7 @@ export class Attempts {
    * worker halves the batch. So only a record that also fails alone follows `onError`.
    */
   failed(records: readonly SinkRecord[], error: unknown): unknown {
-    if (!(error instanceof AttemptError)) return error;
+    if (!(error instanceof RequestFailedError)) return error;
     const [count = 0] = records.map(({ offset }) => {
       const next = (this.#counts.get(offset) ?? 0) + 1;
       this.#counts.set(offset, next);

@@ -5,10 +5,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { VERSION } from '@relevo/base/version';
 import type { CheckWarning } from '../../connector.ts';
 import { BUSY_STATUSES, FatalError, RefusedError } from '../../errors.ts';
-import { closeIdle } from '../keep-alive.ts';
-import type { Tls } from '../tls.ts';
+import { closeIdleSockets } from '../keep-alive.ts';
+import type { TlsSettings } from '../tls.ts';
 
-export interface Message {
+export interface HttpMessage {
   readonly headers: http.OutgoingHttpHeaders;
   readonly body: Uint8Array | string;
 }
@@ -20,7 +20,7 @@ interface Settings {
   readonly timeout: number;
   readonly deliveredStatuses: readonly number[];
   readonly refusedStatuses: readonly number[];
-  readonly tls?: Tls | undefined;
+  readonly tls?: TlsSettings | undefined;
 }
 
 interface Answer {
@@ -49,7 +49,7 @@ const RETRY_AFTER_MS_MAX = 3_600_000;
 const SLEEP_MS_MAX = 2_000;
 
 /** A request that has reached the receiver and has failed there. An outage or a rate limit is no such error. */
-export class AttemptError extends Error {
+export class RequestFailedError extends Error {
   /** Whether no answer came on a kept connection, which a server that has vanished would explain too. */
   readonly isDoubtful: boolean;
 
@@ -59,7 +59,7 @@ export class AttemptError extends Error {
   }
 }
 
-export class Endpoint {
+export class HttpEndpoint {
   readonly #settings: Settings;
   readonly #url: URL;
   readonly #agent: http.Agent;
@@ -76,7 +76,7 @@ export class Endpoint {
   }
 
   /** Sends a request. Resolves with the HTTP status if it counts as delivered, and rejects otherwise. */
-  async send(message: Message, signal: AbortSignal): Promise<number> {
+  async send(message: HttpMessage, signal: AbortSignal): Promise<number> {
     for (let waitMs; (waitMs = this.#notBeforeMs - performance.now()) > 0;) {
       if (waitMs > SLEEP_MS_MAX)
         throw new Error(`${this.#url.origin} has asked to wait ${Math.ceil(waitMs / 1000)} s more`);
@@ -108,14 +108,14 @@ export class Endpoint {
 
   /** Makes the next request open a new connection. */
   reconnect(): void {
-    closeIdle(this.#agent);
+    closeIdleSockets(this.#agent);
   }
 
   close(): void {
     this.#agent.destroy();
   }
 
-  #request(method: string, message: Message, signal: AbortSignal): Promise<Answer> {
+  #request(method: string, message: HttpMessage, signal: AbortSignal): Promise<Answer> {
     const { timeout, headers: own } = this.#settings;
     const headers = { ...DEFAULT_HEADERS, ...own, ...message.headers };
     signal.throwIfAborted();
@@ -128,7 +128,9 @@ export class Endpoint {
     });
     const timer = setTimeout(() => {
       const what = `${this.#url.origin} has not answered in ${timeout} ms`;
-      request.destroy(isConnected ? new AttemptError(what, request.reusedSocket) : new Error(what));
+      request.destroy(
+        isConnected ? new RequestFailedError(what, request.reusedSocket) : new Error(what),
+      );
     }, timeout);
     return new Promise<Answer>((resolve, reject) => {
       request.on('error', reject).on('response', (response) => {
@@ -154,8 +156,8 @@ export class Endpoint {
         : ADVICE.get(answer.status);
     if (advice !== undefined) return new FatalError(`${what}; ${advice}`);
     if (BUSY_STATUSES.has(answer.status)) return new Error(what);
-    if (answer.status >= 500 || TEMPORARY.has(answer.status)) return new AttemptError(what);
-    return new AttemptError(
+    if (answer.status >= 500 || TEMPORARY.has(answer.status)) return new RequestFailedError(what);
+    return new RequestFailedError(
       `${what}; if that answer is final, add it to "deliveredStatuses" or "refusedStatuses"`,
     );
   }

@@ -2,14 +2,20 @@
 import { createHash } from 'node:crypto';
 import { z } from 'zod';
 import type { ConnectorFactory, Sink, SinkRecord } from '../../connector.ts';
-import { attemptCount, checked, count, oneOrMore, timeLimit } from '../../pipeline/settings.ts';
-import { named, urlName } from '../../targets/targets.ts';
-import type { Targeted } from '../../targets/targets.ts';
+import {
+  attemptCount,
+  parseSettings,
+  countSetting,
+  oneOrMore,
+  timeoutSetting,
+} from '../../pipeline/settings.ts';
+import { namedTargets, urlWithoutLogin } from '../../targets/targets.ts';
+import type { ConnectorWithTargets } from '../../targets/targets.ts';
 import { bufferOf, decode, jsonOf } from '../../values.ts';
-import { TLS } from '../tls.ts';
-import { Attempts } from './attempts.ts';
-import { Endpoint } from './endpoint.ts';
-import type { Message } from './endpoint.ts';
+import { TLS_SETTINGS } from '../tls.ts';
+import { FailedRequestCounter } from './attempts.ts';
+import { HttpEndpoint } from './endpoint.ts';
+import type { HttpMessage } from './endpoint.ts';
 
 export const TEMPLATE = `# Sends each record to a URL: at least once, with an Idempotency-Key.
 name: orders-to-http
@@ -44,12 +50,12 @@ const SETTINGS = z
         'use "Name: value", without Content-Length, Transfer-Encoding and Idempotency-Key',
       )
       .default({}),
-    batch: count.optional(),
-    timeout: timeLimit.default(30_000),
+    batch: countSetting.optional(),
+    timeout: timeoutSetting.default(30_000),
     attempts: attemptCount.optional(),
     deliveredStatuses: STATUSES,
     refusedStatuses: STATUSES,
-    tls: TLS.optional(),
+    tls: TLS_SETTINGS.optional(),
   })
   .refine(
     (given) => !given.deliveredStatuses.some((status) => given.refusedStatuses.includes(status)),
@@ -58,12 +64,15 @@ const SETTINGS = z
 
 type IdOf = (offset: number) => string;
 
-export const create: ConnectorFactory<Sink<SinkRecord> & Targeted> = (given, { name }) => {
-  const { batch, attempts: limit, ...settings } = checked(SETTINGS, given);
-  const endpoint = new Endpoint(settings);
-  const attemptsByPartition = new Map<string, Attempts>();
+export const create: ConnectorFactory<Sink<SinkRecord> & ConnectorWithTargets> = (
+  given,
+  { name },
+) => {
+  const { batch, attempts: limit, ...settings } = parseSettings(SETTINGS, given);
+  const endpoint = new HttpEndpoint(settings);
+  const attemptsByPartition = new Map<string, FailedRequestCounter>();
   return {
-    targets: named('writes', 'URL', [urlName(settings.url)]),
+    targets: namedTargets('writes', 'URL', [urlWithoutLogin(settings.url)]),
     batchRecords: batch ?? 1,
     convert: (record) => record,
     open({ topic, topicId, timelineAt, partition, signal }) {
@@ -71,7 +80,7 @@ export const create: ConnectorFactory<Sink<SinkRecord> & Targeted> = (given, { n
         `${name}:${timelineAt?.(offset) ?? topicId}:${partition}:${offset}`;
       const place = `${topic} ${topicId} ${partition}`;
       if (limit !== undefined && !attemptsByPartition.has(place))
-        attemptsByPartition.set(place, new Attempts(limit));
+        attemptsByPartition.set(place, new FailedRequestCounter(limit));
       const attempts = attemptsByPartition.get(place);
       // The worker opens the partition again after each failure.
       endpoint.reconnect();
@@ -94,7 +103,7 @@ export const create: ConnectorFactory<Sink<SinkRecord> & Targeted> = (given, { n
 };
 
 async function sendBatch(
-  endpoint: Endpoint,
+  endpoint: HttpEndpoint,
   records: readonly SinkRecord[],
   idOf: IdOf,
   signal: AbortSignal,
@@ -107,7 +116,7 @@ async function sendBatch(
   await sendBatch(endpoint, records.slice(half), idOf, signal);
 }
 
-function single(record: SinkRecord, idOf: IdOf): Message {
+function single(record: SinkRecord, idOf: IdOf): HttpMessage {
   const { topic, partition, offset, timestamp, key, value } = record;
   return {
     body: value ?? '',
@@ -123,7 +132,7 @@ function single(record: SinkRecord, idOf: IdOf): Message {
   };
 }
 
-function several(records: readonly SinkRecord[], idOf: IdOf): Message {
+function several(records: readonly SinkRecord[], idOf: IdOf): HttpMessage {
   const items = records.map(({ topic, partition, offset, timestamp, key, value }) => ({
     id: idOf(offset),
     topic,

@@ -6,7 +6,7 @@
  */
 import { splitNumber } from 'lossless-json';
 import type { CollationOptions } from 'mongodb';
-import { doubleOf } from './from-bson.ts';
+import { doubleToJson } from './from-bson.ts';
 
 type NumberType = 'Int' | 'Long' | 'Double' | 'Decimal';
 /**
@@ -63,7 +63,7 @@ export class CanonicalIds {
     if (!(slot in this.numberTypes)) this.numberTypes = { ...this.numberTypes, [slot]: type };
     const canonical = this.numberTypes[slot];
     if (canonical === 'Int') return String(value);
-    if (canonical === 'Double') return doubleOf(value);
+    if (canonical === 'Double') return doubleToJson(value);
     if (range !== 'large') return `{"$number${canonical}":"${value}"}`;
     return `{"$number${canonical}":"${type === 'Double' ? BigInt(value) : wholePart(digits)}"}`;
   }

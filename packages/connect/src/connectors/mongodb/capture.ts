@@ -12,10 +12,16 @@ import { FatalError } from '../../errors.ts';
 import { bufferOf } from '../../values.ts';
 import { CanonicalIds } from './canonical-ids.ts';
 import type { NumberTypes } from './canonical-ids.ts';
-import { ChangeReader } from './change-reader.ts';
-import { codeOf } from './connection.ts';
-import type { Connection } from './connection.ts';
-import { BEGIN_ANEW, Envelopes, OPS, timeOf, topicOf } from './envelope.ts';
+import { ChangeStreamReader } from './change-reader.ts';
+import { serverErrorCode } from './connection.ts';
+import type { MongoConnection } from './connection.ts';
+import {
+  RESET_ADVICE,
+  EnvelopeBuilder,
+  DEBEZIUM_OPS,
+  changeTimeMs,
+  collectionTopicName,
+} from './envelope.ts';
 import type { ChangeEvent, ResumeToken } from './envelope.ts';
 import { BsonReader } from './from-bson.ts';
 import { DUPLICATE_ID, ShardLookup } from './shard-lookup.ts';
@@ -40,13 +46,13 @@ interface CopyPosition {
 }
 
 interface Captured {
-  readonly envelopes: Envelopes;
+  readonly envelopes: EnvelopeBuilder;
   readonly ids: CanonicalIds;
   position: CopyPosition;
 }
 
-export type Position = StreamPosition & CopyPosition;
-type Batches = AsyncIterable<SourceBatch<Position>>;
+export type MongoPosition = StreamPosition & CopyPosition;
+type Batches = AsyncIterable<SourceBatch<MongoPosition>>;
 
 interface Settings {
   readonly name: string;
@@ -75,19 +81,19 @@ const CANNOT_RESUME = new Map([
   [10334, 'a change is larger than the 16 MiB that MongoDB can send'],
 ]);
 
-export class Capture {
-  readonly #connection: Connection;
+export class MongoCapture {
+  readonly #connection: MongoConnection;
   readonly #settings: Settings;
   readonly #signal: AbortSignal;
   readonly #collections = new Map<string, Captured>();
 
-  constructor(connection: Connection, settings: Settings, signal: AbortSignal) {
+  constructor(connection: MongoConnection, settings: Settings, signal: AbortSignal) {
     this.#connection = connection;
     this.#settings = settings;
     this.#signal = signal;
   }
 
-  async *read(stored: ReadonlyMap<string, Position>, topics?: SourceTopics): Batches {
+  async *read(stored: ReadonlyMap<string, MongoPosition>, topics?: SourceTopics): Batches {
     const start = stored.get(STREAM) ?? (await this.#now());
     for (const name of this.#settings.collections)
       this.#collections.set(name, await this.#open(name, stored.get(name), topics));
@@ -103,13 +109,16 @@ export class Capture {
     try {
       yield* this.#follow(start);
     } catch (error) {
-      const why = CANNOT_RESUME.get(codeOf(error));
+      const why = CANNOT_RESUME.get(serverErrorCode(error));
       if (why === undefined) throw error;
-      throw new FatalError(`${why}; ${BEGIN_ANEW}. MongoDB says: ${messageOf(error)}`);
+      throw new FatalError(`${why}; ${RESET_ADVICE}. MongoDB says: ${messageOf(error)}`);
     }
   }
 
-  async *check(reached: string, stored?: ReadonlyMap<string, Position>): AsyncIterable<string> {
+  async *check(
+    reached: string,
+    stored?: ReadonlyMap<string, MongoPosition>,
+  ): AsyncIterable<string> {
     await this.#now();
     yield `${reached}, and may follow its changes`;
     for (const name of this.#settings.collections) {
@@ -156,7 +165,7 @@ export class Capture {
     let { id, done = 0 } = from;
     let bytes = 0;
     const records: SourceRecord[] = [];
-    const batch = (isCopied: boolean): SourceBatch<Position> => {
+    const batch = (isCopied: boolean): SourceBatch<MongoPosition> => {
       [bytes, done] = [0, done + records.length];
       collection.position = { ...collection.position, id, done, isCopied };
       return {
@@ -207,7 +216,7 @@ export class Capture {
     const records: SourceRecord[] = [];
     let { token, last = [] } = start;
     let [stored, bytes, lagMs] = [token?._data, 0, 0];
-    const batch = (): SourceBatch<Position> => {
+    const batch = (): SourceBatch<MongoPosition> => {
       const positions = this.#newNumberTypes();
       if (token?._data !== stored) positions[STREAM] = { token, last };
       const lag = { amount: lagMs, unit: 'ms' } as const;
@@ -223,7 +232,8 @@ export class Capture {
         for (const event of events) {
           const names = namesOf(event);
           const gone =
-            !(event.operationType in OPS) && names.find((name) => this.#collections.has(name));
+            !(event.operationType in DEBEZIUM_OPS) &&
+            names.find((name) => this.#collections.has(name));
           if (gone || bytes >= BATCH_BYTES || records.length >= BATCH_RECORDS) yield batch();
           if (gone) throw replaced(gone);
           const current = moved?.has(event) ? await shards?.current(event) : undefined;
@@ -231,7 +241,7 @@ export class Capture {
             records.push(record);
             bytes += record.value?.length ?? 0;
           }
-          [token, last, lagMs] = [event._id, names, Math.max(0, Date.now() - timeOf(event))];
+          [token, last, lagMs] = [event._id, names, Math.max(0, Date.now() - changeTimeMs(event))];
         }
         token = reader.token ?? token;
         yield batch();
@@ -253,7 +263,7 @@ export class Capture {
   }
 
   /** Returns the positions to commit for collections in which an `_id` had a kind of number not seen before. */
-  #newNumberTypes(): Record<string, Position> {
+  #newNumberTypes(): Record<string, MongoPosition> {
     const changed = [...this.#collections].filter(
       ([, { ids, position }]) => position.numberTypes && position.numberTypes !== ids.numberTypes,
     );
@@ -273,9 +283,9 @@ export class Capture {
     }
   }
 
-  #watch({ token, last = [] }: StreamPosition): ChangeReader {
+  #watch({ token, last = [] }: StreamPosition): ChangeStreamReader {
     const collections = [...this.#settings.collections, ...last];
-    return new ChangeReader(
+    return new ChangeStreamReader(
       this.#connection,
       { ...this.#settings, collections, token },
       this.#signal,
@@ -283,7 +293,7 @@ export class Capture {
   }
 
   /** Closes the change stream without waiting, because the server may be frozen. */
-  #close(reader: ChangeReader): void {
+  #close(reader: ChangeStreamReader): void {
     reader
       .close()
       .catch((error: unknown) =>
@@ -317,7 +327,7 @@ export class Capture {
     const uuid = found.info.uuid.toString('hex');
     let position = stored ?? { uuid, isCopied: !this.#settings.copy, numberTypes: {} };
     if (position.uuid !== uuid) throw replaced(name);
-    const topic = topicOf(this.#settings.name, db.databaseName, name);
+    const topic = collectionTopicName(this.#settings.name, db.databaseName, name);
     // Older releases chose the partition by the raw `_id`, and stored no `numberTypes`. Normalizing
     // ids could move keys to other partitions, so turn it on only if the topic has a single one.
     if (position.numberTypes === undefined && (await topics?.partitionCount(topic)) === 1)
@@ -326,7 +336,7 @@ export class Capture {
     const ids = new CanonicalIds(position.numberTypes, collation);
     const keepsPartitions = position.numberTypes === undefined;
     const settings = { ...this.#settings, collection: name, ids, keepsPartitions };
-    return { position, ids, envelopes: new Envelopes(this.#connection, settings) };
+    return { position, ids, envelopes: new EnvelopeBuilder(this.#connection, settings) };
   }
 }
 
@@ -335,5 +345,5 @@ const namesOf = ({ ns, to }: ChangeEvent): string[] =>
 
 const replaced = (name: string): FatalError =>
   new FatalError(
-    `the collection "${name}" was dropped, renamed or replaced; take it out of "collections", or ${BEGIN_ANEW}`,
+    `the collection "${name}" was dropped, renamed or replaced; take it out of "collections", or ${RESET_ADVICE}`,
   );

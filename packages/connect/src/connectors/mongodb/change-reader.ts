@@ -6,8 +6,8 @@ import { Buffer } from 'node:buffer';
 import { deferred, onAbort } from '@relevo/client/internal';
 import type { AbstractCursor, ChangeStream, Document, MongoClient } from 'mongodb';
 import { RAW_AGGREGATION } from './connection.ts';
-import type { Connection, Driver } from './connection.ts';
-import { PROJECTION, timeOf } from './envelope.ts';
+import type { MongoConnection, MongoDriver } from './connection.ts';
+import { CHANGE_PROJECTION, changeTimeMs } from './envelope.ts';
 import type { ChangeEvent, ResumeToken } from './envelope.ts';
 
 interface Settings {
@@ -25,8 +25,8 @@ const RAW_DOCUMENTS = { fieldsAsRaw: { documents: true } };
 const CURSOR_EVENTS = 2_000;
 const AWAIT_MS = 500;
 
-export class ChangeReader {
-  readonly #connection: Connection;
+export class ChangeStreamReader {
+  readonly #connection: MongoConnection;
   readonly #timeoutMs: number;
   readonly #signal: AbortSignal;
   readonly #client: MongoClient;
@@ -36,7 +36,7 @@ export class ChangeReader {
   #isCatchingUp: boolean;
   #lastEvent: ResumeToken | undefined;
 
-  constructor(connection: Connection, settings: Settings, signal: AbortSignal) {
+  constructor(connection: MongoConnection, settings: Settings, signal: AbortSignal) {
     const { collections, images, timeout, token } = settings;
     const { databaseName } = connection.db;
     this.#connection = connection;
@@ -60,7 +60,7 @@ export class ChangeReader {
     };
     this.#stream = this.#client
       .db(databaseName)
-      .watch([{ $match: { $or } }, { $project: PROJECTION }], options);
+      .watch([{ $match: { $or } }, { $project: CHANGE_PROJECTION }], options);
     this.#cursor = isEarlierDriver ? innerCursor(connection.mongodb, this.#stream) : this.#stream;
   }
 
@@ -76,7 +76,7 @@ export class ChangeReader {
   async next(): Promise<ChangeEvent[]> {
     const events: ChangeEvent[] = [];
     let event = await this.#answer();
-    if (event === null || timeOf(event) >= this.#openedMs) this.#isCatchingUp = false;
+    if (event === null || changeTimeMs(event) >= this.#openedMs) this.#isCatchingUp = false;
     while (event !== null) {
       events.push(event);
       this.#lastEvent = event._id;
@@ -115,7 +115,7 @@ const restored = (token: ResumeToken): object =>
  * does not show where a batch ends, and before 6.6 it ignores `fieldsAsRaw`. The private cursor
  * does not resume after an error, so the worker then restarts from its last commit.
  */
-function innerCursor({ BSON }: Driver, stream: Stream): Cursor {
+function innerCursor({ BSON }: MongoDriver, stream: Stream): Cursor {
   const cursor = Reflect.get(stream, 'cursor') as AbstractCursor<Buffer> & { options?: object };
   if (cursor.options !== undefined) Object.assign(cursor.options, RAW_AGGREGATION);
   return {

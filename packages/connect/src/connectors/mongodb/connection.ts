@@ -4,31 +4,31 @@ import type { ClientSession, Db, MongoClient, MongoClientOptions } from 'mongodb
 import { z } from 'zod';
 import type { driver } from '../../drivers.ts';
 import { FatalError } from '../../errors.ts';
-import { duration } from '../../pipeline/settings.ts';
-import { TLS } from '../tls.ts';
-import type { Tls } from '../tls.ts';
+import { durationSetting } from '../../pipeline/settings.ts';
+import { TLS_SETTINGS } from '../tls.ts';
+import type { TlsSettings } from '../tls.ts';
 
-export type Driver = ReturnType<typeof driver<'mongodb'>>;
+export type MongoDriver = ReturnType<typeof driver<'mongodb'>>;
 
 interface Settings {
   readonly url: string;
   readonly database: string;
   readonly timeout: number;
-  readonly tls?: Tls | undefined;
+  readonly tls?: TlsSettings | undefined;
 }
 
-export const CONNECTION: {
+export const CONNECTION_SETTINGS: {
   url: z.ZodString;
   database: z.ZodString;
   timeout: z.ZodDefault<z.ZodType<number>>;
-  tls: z.ZodOptional<z.ZodType<Tls>>;
+  tls: z.ZodOptional<z.ZodType<TlsSettings>>;
 } = {
   url: z.string().regex(/^mongodb(\+srv)?:\/\//, 'use mongodb://USER:PASSWORD@HOST:PORT'),
   database: z
     .string()
     .regex(/^[^/\\. "$]{1,63}$/, 'use up to 63 characters, without spaces and /\\."$'),
-  timeout: duration.refine((ms) => ms >= 1_000, 'use at least 1s').default(30_000),
-  tls: TLS.optional(),
+  timeout: durationSetting.refine((ms) => ms >= 1_000, 'use at least 1s').default(30_000),
+  tls: TLS_SETTINGS.optional(),
 };
 
 export const collectionName: z.ZodType<string> = z
@@ -42,11 +42,11 @@ const UNAUTHORIZED = 13;
 const AUTHENTICATION_FAILED = 18;
 
 /** The server's error code, or 0. */
-export const codeOf = (error: unknown): number =>
+export const serverErrorCode = (error: unknown): number =>
   error instanceof Error && 'code' in error && typeof error.code === 'number' ? error.code : 0;
 
-export class Connection {
-  readonly mongodb: Driver;
+export class MongoConnection {
+  readonly mongodb: MongoDriver;
   readonly client: MongoClient;
   readonly db: Db;
   isSharded = false;
@@ -54,7 +54,7 @@ export class Connection {
   readonly #role: string;
 
   /** `role` is the MongoDB role that the user needs on the database, for error messages. */
-  constructor(mongodb: Driver, settings: Settings, role: 'read' | 'readWrite') {
+  constructor(mongodb: MongoDriver, settings: Settings, role: 'read' | 'readWrite') {
     this.mongodb = mongodb;
     this.#role = role;
     this.#settings = settings;
@@ -109,11 +109,11 @@ export class Connection {
   }
 
   readonly explain = (error: unknown): never => {
-    if (codeOf(error) === AUTHENTICATION_FAILED)
+    if (serverErrorCode(error) === AUTHENTICATION_FAILED)
       throw new FatalError(
         'MongoDB refuses the login; check the user, the password and authSource in "url"',
       );
-    if (codeOf(error) !== UNAUTHORIZED) throw error;
+    if (serverErrorCode(error) !== UNAUTHORIZED) throw error;
     // The server's message is left out, because it quotes the whole command.
     const grant = `db.grantRolesToUser("USER", [{ role: "${this.#role}", db: "${this.db.databaseName}" }])`;
     throw new FatalError(`"url" has no user with the rights that are needed; run: ${grant}`);

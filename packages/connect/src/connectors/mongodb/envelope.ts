@@ -5,7 +5,7 @@ import type { Binary, Timestamp } from 'mongodb';
 import type { SourceRecord } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import type { CanonicalIds } from './canonical-ids.ts';
-import type { Connection } from './connection.ts';
+import type { MongoConnection } from './connection.ts';
 import { BsonReader } from './from-bson.ts';
 
 export interface ResumeToken {
@@ -48,7 +48,7 @@ function ifItFits(path: string, ...others: string[]): object {
  * The change stream's `$project` stage. It puts an event's documents into one array, because we
  * need them as raw BSON, and the driver's `fieldsAsRaw` option only works for arrays.
  */
-export const PROJECTION: object = {
+export const CHANGE_PROJECTION: object = {
   operationType: 1,
   ns: 1,
   to: 1,
@@ -66,17 +66,17 @@ export const PROJECTION: object = {
 const ID_PATH = /[{,]"_id[."]/;
 const PARTS = ['before', 'after', 'updateDescription'];
 
-export const OPS: Readonly<Record<string, string>> = {
+export const DEBEZIUM_OPS: Readonly<Record<string, string>> = {
   insert: 'c',
   update: 'u',
   replace: 'u',
   delete: 'd',
 };
 
-export const timeOf = ({ wallTime, clusterTime }: ChangeEvent): number =>
+export const changeTimeMs = ({ wallTime, clusterTime }: ChangeEvent): number =>
   wallTime?.getTime() ?? clusterTime.getHighBitsUnsigned() * 1000;
 
-export const topicOf = (pipeline: string, db: string, collection: string): string =>
+export const collectionTopicName = (pipeline: string, db: string, collection: string): string =>
   `${pipeline}.${db}.${collection}`.replace(/[^\w.-]/g, '_');
 
 interface Settings {
@@ -89,21 +89,21 @@ interface Settings {
   readonly logger: ClientLogger;
 }
 
-export const BEGIN_ANEW =
+export const RESET_ADVICE =
   'begin anew with "relevo connect reset", and empty its topics and their targets. Before that, make sure that "url" and "database" are right';
 
-export class Envelopes {
+export class EnvelopeBuilder {
   readonly #read: (bytes: Buffer) => { json: string; id: string };
   readonly #topic: string;
   readonly #source: object;
   readonly #settings: Settings;
   #hasWarned = false;
 
-  constructor({ mongodb, db: { databaseName: db } }: Connection, settings: Settings) {
+  constructor({ mongodb, db: { databaseName: db } }: MongoConnection, settings: Settings) {
     const { name, collection } = settings;
     this.#settings = settings;
     this.#read = (bytes) => new BsonReader(mongodb, bytes).document();
-    this.#topic = topicOf(name, db, collection);
+    this.#topic = collectionTopicName(name, db, collection);
     this.#source = { connector: 'mongodb', name, db, collection };
   }
 
@@ -126,7 +126,7 @@ export class Envelopes {
     const [key, ...documents] = event.documents;
     const [before, after, updated] = documents.map((each) => (each ? this.#read(each) : undefined));
     const omitted = PARTS.filter((_, at) => documents[at] === false);
-    const op = OPS[event.operationType];
+    const op = DEBEZIUM_OPS[event.operationType];
     const { removedFields, truncatedArrays = [] } = event.updateDescription ?? {};
     const updateDescription = updated && {
       updatedFields: updated.json,
@@ -136,7 +136,7 @@ export class Envelopes {
     const source = {
       ...this.#source,
       snapshot: 'false',
-      ts_ms: timeOf(event),
+      ts_ms: changeTimeMs(event),
       ord: event.clusterTime.getLowBitsUnsigned(),
       ...(op === 'u' && after === undefined && { deleted: true }),
       ...(omitted.length > 0 && { omitted }),
@@ -157,7 +157,7 @@ export class Envelopes {
       return [this.#record(id, envelope)];
     if (this.#settings.keepsPartitions)
       throw new FatalError(
-        `an _id in "${this.#settings.collection}" has changed from ${id} to ${newId}, so its records would be in two partitions; ${BEGIN_ANEW}`,
+        `an _id in "${this.#settings.collection}" has changed from ${id} to ${newId}, so its records would be in two partitions; ${RESET_ADVICE}`,
       );
     return [...this.#deletion(id, envelope), this.#record(newId, envelope)];
   }
@@ -177,7 +177,7 @@ export class Envelopes {
     if (!keepsPartitions) return { ...record, partitionKey: JSON.stringify({ id: canonical }) };
     if (!this.#hasWarned)
       logger.warn(
-        `equal ids of different types or spellings can lose their order in this topic; to prevent that, ${BEGIN_ANEW}`,
+        `equal ids of different types or spellings can lose their order in this topic; to prevent that, ${RESET_ADVICE}`,
         { collection, id },
       );
     this.#hasWarned = true;

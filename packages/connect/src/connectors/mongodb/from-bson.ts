@@ -5,16 +5,16 @@
  *     document = size:int32 (type:byte name:cstring value)* 0
  */
 import type { Buffer } from 'node:buffer';
-import type { Driver } from './connection.ts';
+import type { MongoDriver } from './connection.ts';
 
 const YEAR_10000_MS = 253_402_300_800_000n;
 
 export class BsonReader {
-  readonly #mongodb: Driver;
+  readonly #mongodb: MongoDriver;
   readonly #bytes: Buffer;
   #at = 0;
 
-  constructor(mongodb: Driver, bytes: Buffer) {
+  constructor(mongodb: MongoDriver, bytes: Buffer) {
     this.#mongodb = mongodb;
     this.#bytes = bytes;
   }
@@ -37,7 +37,7 @@ export class BsonReader {
     const bytes = this.#bytes;
     switch (type) {
       case 0x01:
-        return doubleOf(bytes.readDoubleLE(this.#skip(8)));
+        return doubleToJson(bytes.readDoubleLE(this.#skip(8)));
       case 0x02:
         return this.#string();
       case 0x03:
@@ -117,7 +117,7 @@ export class BsonReader {
   }
 }
 
-export function doubleOf(value: number): string {
+export function doubleToJson(value: number): string {
   if (!Number.isFinite(value)) return `{"$numberDouble":"${value}"}`;
   if (Object.is(value, -0)) return '-0.0';
   return String(value).replace(/^-?\d+$/, '$&.0');

@@ -11,8 +11,8 @@ import type { ClientLogger } from '@relevo/client';
 import type { ClientSession, Document } from 'mongodb';
 import type { CanonicalIds } from './canonical-ids.ts';
 import { RAW_AGGREGATION } from './connection.ts';
-import type { Connection } from './connection.ts';
-import { OPS } from './envelope.ts';
+import type { MongoConnection } from './connection.ts';
+import { DEBEZIUM_OPS } from './envelope.ts';
 import type { ChangeEvent } from './envelope.ts';
 import { BsonReader } from './from-bson.ts';
 import { parseInOrder, toBson } from './to-bson.ts';
@@ -21,11 +21,11 @@ export const DUPLICATE_ID =
   'two shards have a document with the same _id, and a target keeps only one; delete one, and insert it with another _id';
 
 export class ShardLookup {
-  readonly #connection: Connection;
+  readonly #connection: MongoConnection;
   readonly #options: { session: ClientSession; readConcern: 'majority'; raw: true };
   readonly #logger: ClientLogger;
 
-  constructor(connection: Connection, session: ClientSession, logger: ClientLogger) {
+  constructor(connection: MongoConnection, session: ClientSession, logger: ClientLogger) {
     this.#connection = connection;
     this.#options = { session, readConcern: 'majority', raw: true };
     this.#logger = logger;
@@ -36,7 +36,7 @@ export class ShardLookup {
     events: readonly ChangeEvent[],
     collections: ReadonlyMap<string, { ids: CanonicalIds }>,
   ): Promise<Set<ChangeEvent>> {
-    const changes = events.filter(({ operationType }) => operationType in OPS);
+    const changes = events.filter(({ operationType }) => operationType in DEBEZIUM_OPS);
     const moved = new Set<ChangeEvent>();
     for (const { clusterTime } of changes) this.#options.session.advanceOperationTime(clusterTime);
     for (const [collection, { ids }] of collections) {
@@ -47,13 +47,13 @@ export class ShardLookup {
       const missing = own.filter(({ id, event }) =>
         event.operationType === 'delete' ? latest.get(id) === event : event.documents[2] === null,
       );
-      const existing = await this.#occurring(collection, missing, 1);
+      const existing = await this.#idsOccurringAtLeast(collection, missing, 1);
       const canonical = new Set(existing.map(({ id }) => ids.of(id)));
       for (const { id, event } of missing) if (canonical.has(ids.of(id))) moved.add(event);
       const inserted = own.filter(({ event }) => event.operationType === 'insert');
       // Look for duplicate ids twice, since one query can see a migrating document on both shards.
-      const suspects = await this.#occurring(collection, inserted, 2);
-      const [twice] = await this.#occurring(collection, suspects, 2);
+      const suspects = await this.#idsOccurringAtLeast(collection, inserted, 2);
+      const [twice] = await this.#idsOccurringAtLeast(collection, suspects, 2);
       if (twice !== undefined) this.#logger.warn(DUPLICATE_ID, { collection, id: twice.id });
     }
     return moved;
@@ -67,7 +67,7 @@ export class ShardLookup {
   }
 
   /** Returns the ids that occur in at least `times` documents. */
-  async #occurring(
+  async #idsOccurringAtLeast(
     collection: string,
     ids: readonly { id: string }[],
     times: number,

@@ -5,15 +5,20 @@ import { changeOf } from '../../changes.ts';
 import type { ConnectorFactory, SinkPartition } from '../../connector.ts';
 import { driver } from '../../drivers.ts';
 import { FatalError } from '../../errors.ts';
-import { checked, flag } from '../../pipeline/settings.ts';
-import { CONFLICT_TIMEOUT, ON_TRUNCATE } from '../../table-sink.ts';
+import { parseSettings, booleanSetting } from '../../pipeline/settings.ts';
+import { CONFLICT_TIMEOUT_SETTING, ON_TRUNCATE_SETTING } from '../../table-sink.ts';
 import type { TableSink } from '../../table-sink.ts';
-import { addressOf, named } from '../../targets/targets.ts';
-import type { DatabaseState, Targeted } from '../../targets/targets.ts';
-import { CONNECTION, Connection, codeOf, collectionName } from './connection.ts';
+import { databaseAddressOf, namedTargets } from '../../targets/targets.ts';
+import type { DatabaseState, ConnectorWithTargets } from '../../targets/targets.ts';
+import {
+  CONNECTION_SETTINGS,
+  MongoConnection,
+  serverErrorCode,
+  collectionName,
+} from './connection.ts';
 import { parseInOrder } from './to-bson.ts';
-import { OFFSETS, Writer } from './writer.ts';
-import { writeOf } from './writes.ts';
+import { OFFSETS_COLLECTION, CollectionWriter } from './writer.ts';
+import { documentWriteOf } from './writes.ts';
 import type { Row } from './writes.ts';
 
 export const TEMPLATE = `# Keeps the last value of each key in a MongoDB collection. Tombstones delete.
@@ -31,26 +36,26 @@ sink:
 `;
 
 const SETTINGS = z.strictObject({
-  ...CONNECTION,
+  ...CONNECTION_SETTINGS,
   collection: collectionName.optional(),
-  extendedJson: flag.default(false),
-  onTruncate: ON_TRUNCATE,
-  conflictTimeout: CONFLICT_TIMEOUT,
+  extendedJson: booleanSetting.default(false),
+  onTruncate: ON_TRUNCATE_SETTING,
+  conflictTimeout: CONFLICT_TIMEOUT_SETTING,
 });
 
 const NAMESPACE_EXISTS = 48;
 
-export const create: ConnectorFactory<TableSink<Row> & Targeted> = (given, context) => {
-  const { collection, extendedJson, onTruncate, conflictTimeout, ...settings } = checked(
+export const create: ConnectorFactory<TableSink<Row> & ConnectorWithTargets> = (given, context) => {
+  const { collection, extendedJson, onTruncate, conflictTimeout, ...settings } = parseSettings(
     SETTINGS,
     given,
   );
-  const connection = new Connection(driver('mongodb', context), settings, 'readWrite');
+  const connection = new MongoConnection(driver('mongodb', context), settings, 'readWrite');
   const { mongodb, client, db, explain } = connection;
   return {
-    targets: named('writes', 'collection', [collection ?? 'of each topic']),
+    targets: namedTargets('writes', 'collection', [collection ?? 'of each topic']),
     database: {
-      address: `${addressOf(settings.url)} ${settings.database}`,
+      address: `${databaseAddressOf(settings.url)} ${settings.database}`,
       inspect: (topics) =>
         inspect(connection, collection ? [collection] : topics, context.name).catch(explain),
     },
@@ -63,7 +68,7 @@ export const create: ConnectorFactory<TableSink<Row> & Targeted> = (given, conte
       const change = changeOf(record, onTruncate, extendedJson ? parseInOrder : undefined);
       return change.op === 't'
         ? change
-        : { ...change, write: writeOf(mongodb, change, extendedJson) };
+        : { ...change, write: documentWriteOf(mongodb, change, extendedJson) };
     },
     open: (partition) =>
       open(connection, db.collection(collection ?? partition.topic), context.name, partition).catch(
@@ -71,26 +76,29 @@ export const create: ConnectorFactory<TableSink<Row> & Targeted> = (given, conte
       ),
     check: () => check(connection, collection).catch(explain),
     async reset() {
-      await db.collection(OFFSETS).deleteMany({ '_id.pipeline': context.name }).catch(explain);
+      await db
+        .collection(OFFSETS_COLLECTION)
+        .deleteMany({ '_id.pipeline': context.name })
+        .catch(explain);
     },
     close: () => client.close(),
   };
 };
 
 async function open(
-  connection: Connection,
+  connection: MongoConnection,
   target: Collection,
   pipeline: string,
   partition: SinkPartition,
-): Promise<Writer> {
+): Promise<CollectionWriter> {
   const { db } = connection;
   await connection.connect();
   await connection.requirePrimary();
   if (!(await exists(connection, target.collectionName)))
     await db.createCollection(target.collectionName).catch((error: unknown) => {
-      if (codeOf(error) !== NAMESPACE_EXISTS) throw error;
+      if (serverErrorCode(error) !== NAMESPACE_EXISTS) throw error;
     });
-  const writer = new Writer(connection, target, pipeline, partition);
+  const writer = new CollectionWriter(connection, target, pipeline, partition);
   await writer.claim().catch(async (error: unknown) => {
     await writer.close();
     throw error;
@@ -99,7 +107,7 @@ async function open(
 }
 
 async function inspect(
-  connection: Connection,
+  connection: MongoConnection,
   collections: readonly string[],
   pipeline: string,
 ): Promise<DatabaseState> {
@@ -113,12 +121,12 @@ async function inspect(
   const tableIds: Record<string, string> = {};
   for (const name of collections.toSorted()) tableIds[name] = (await idOf(name)) ?? '';
   const topicIds: string[] = await db
-    .collection(OFFSETS)
+    .collection(OFFSETS_COLLECTION)
     .distinct('_id.topicId', { '_id.pipeline': pipeline, offset: { $gt: 0 } });
-  return { id: await idOf(OFFSETS), tableIds, topicIds };
+  return { id: await idOf(OFFSETS_COLLECTION), tableIds, topicIds };
 }
 
-async function exists({ db }: Connection, name: string): Promise<boolean> {
+async function exists({ db }: MongoConnection, name: string): Promise<boolean> {
   const [found] = await db.listCollections({ name }, { nameOnly: false }).toArray();
   if (found && (found.type !== 'collection' || found.options?.['capped']))
     throw new FatalError(
@@ -127,9 +135,14 @@ async function exists({ db }: Connection, name: string): Promise<boolean> {
   return found !== undefined;
 }
 
-async function check(connection: Connection, collection: string | undefined): Promise<string[]> {
+async function check(
+  connection: MongoConnection,
+  collection: string | undefined,
+): Promise<string[]> {
   const found = [await connection.connect()];
-  for (const name of collection === undefined ? [OFFSETS] : [collection, OFFSETS]) {
+  for (const name of collection === undefined
+    ? [OFFSETS_COLLECTION]
+    : [collection, OFFSETS_COLLECTION]) {
     // `explain` needs the same rights as the write, so it tests them without writing.
     for (const explain of [
       { update: name, updates: [{ q: { _id: 0 }, u: {}, upsert: true }] },

@@ -4,13 +4,13 @@ import { z } from 'zod';
 import type { ConnectorFactory, Source } from '../../connector.ts';
 import { driver } from '../../drivers.ts';
 import { FatalError } from '../../errors.ts';
-import { checked, flag, oneOrMore } from '../../pipeline/settings.ts';
-import { named } from '../../targets/targets.ts';
-import type { Targeted } from '../../targets/targets.ts';
-import { Capture } from './capture.ts';
-import type { Position } from './capture.ts';
-import { CONNECTION, Connection, collectionName } from './connection.ts';
-import { topicOf } from './envelope.ts';
+import { parseSettings, booleanSetting, oneOrMore } from '../../pipeline/settings.ts';
+import { namedTargets } from '../../targets/targets.ts';
+import type { ConnectorWithTargets } from '../../targets/targets.ts';
+import { MongoCapture } from './capture.ts';
+import type { MongoPosition } from './capture.ts';
+import { CONNECTION_SETTINGS, MongoConnection, collectionName } from './connection.ts';
+import { collectionTopicName } from './envelope.ts';
 
 export const TEMPLATE = `# Copies MongoDB collections, and then follows their changes.
 # Each collection gets a topic: NAME.DATABASE.COLLECTION.
@@ -25,16 +25,23 @@ source:
 `;
 
 const SETTINGS = z.strictObject({
-  ...CONNECTION,
+  ...CONNECTION_SETTINGS,
   collections: oneOrMore(collectionName),
-  copy: flag.default(true),
-  images: flag.default(false),
+  copy: booleanSetting.default(true),
+  images: booleanSetting.default(false),
 });
 
-export const create: ConnectorFactory<Source<Position> & Targeted> = (given, context) => {
-  const settings = { ...checked(SETTINGS, given), name: context.name, logger: context.logger };
+export const create: ConnectorFactory<Source<MongoPosition> & ConnectorWithTargets> = (
+  given,
+  context,
+) => {
+  const settings = {
+    ...parseSettings(SETTINGS, given),
+    name: context.name,
+    logger: context.logger,
+  };
   const topic = (collection: string): string =>
-    topicOf(settings.name, settings.database, collection);
+    collectionTopicName(settings.name, settings.database, collection);
   for (const name of settings.collections) {
     const twin = settings.collections.find((each) => each !== name && topic(each) === topic(name));
     if (twin !== undefined)
@@ -45,14 +52,14 @@ export const create: ConnectorFactory<Source<Position> & Targeted> = (given, con
   const mongodb = driver('mongodb', context);
   async function* connected<Item>(
     signal: AbortSignal,
-    work: (capture: Capture, reached: string) => AsyncIterable<Item>,
+    work: (capture: MongoCapture, reached: string) => AsyncIterable<Item>,
   ): AsyncIterable<Item> {
     signal.throwIfAborted();
-    const connection = new Connection(mongodb, settings, 'read');
+    const connection = new MongoConnection(mongodb, settings, 'read');
     const close = (): Promise<void> => connection.client.close().catch(() => undefined);
     const stopListening = onAbort(signal, () => void close());
     try {
-      yield* work(new Capture(connection, settings, signal), await connection.connect());
+      yield* work(new MongoCapture(connection, settings, signal), await connection.connect());
     } catch (error) {
       connection.explain(error);
     } finally {
@@ -61,7 +68,7 @@ export const create: ConnectorFactory<Source<Position> & Targeted> = (given, con
     }
   }
   return {
-    targets: named('reads', 'collection', settings.collections),
+    targets: namedTargets('reads', 'collection', settings.collections),
     read: (positions, signal, topics) =>
       connected(signal, (capture) => capture.read(positions, topics)),
     check: (signal, positions) =>

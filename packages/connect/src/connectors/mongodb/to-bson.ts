@@ -2,7 +2,7 @@
 import { LosslessNumber, compareNumber } from 'lossless-json';
 import { RefusedError } from '../../errors.ts';
 import { isObject, jsonOf, parseJson } from '../../values.ts';
-import type { Driver } from './connection.ts';
+import type { MongoDriver } from './connection.ts';
 
 const DEPTH_MAX = 100;
 /** Matches the comma-joined keys of an Extended JSON value, such as `$oid` in `{"$oid":"…"}`. */
@@ -24,7 +24,7 @@ export const parseInOrder = (text: string): unknown =>
 const unmarked = (name: string): string => (name.startsWith(MARK) ? name.slice(MARK.length) : name);
 
 /** Throws if BSON cannot hold the value. */
-export function toBson(mongodb: Driver, json: unknown, isExtended: boolean): unknown {
+export function toBson(mongodb: MongoDriver, json: unknown, isExtended: boolean): unknown {
   const convert = (value: unknown, depth: number): unknown => {
     if (depth > DEPTH_MAX) throw new RefusedError(`it has more than ${DEPTH_MAX} levels`);
     if (typeof value === 'number')
@@ -51,7 +51,7 @@ export function toBson(mongodb: Driver, json: unknown, isExtended: boolean): unk
 }
 
 /** Converts an Extended JSON wrapper. Refuses a value out of range, which the driver would silently change. */
-function unwrap({ BSON }: Driver, wrapper: Record<string, unknown>): unknown {
+function unwrap({ BSON }: MongoDriver, wrapper: Record<string, unknown>): unknown {
   const { $date, $numberInt, $numberLong } = wrapper;
   const value: unknown =
     typeof $date === 'number'

@@ -16,12 +16,12 @@ import type {
   StoredRecord,
   TableWriter,
 } from '../../table-sink.ts';
-import { codeOf } from './connection.ts';
-import type { Connection } from './connection.ts';
-import { operationsOf } from './writes.ts';
-import type { Row, Write } from './writes.ts';
+import { serverErrorCode } from './connection.ts';
+import type { MongoConnection } from './connection.ts';
+import { bulkOperationsOf } from './writes.ts';
+import type { Row, DocumentWrite } from './writes.ts';
 
-export const OFFSETS = 'relevo_offsets';
+export const OFFSETS_COLLECTION = 'relevo_offsets';
 
 const DUPLICATE_KEY = 11000;
 const IMMUTABLE_FIELD = 66;
@@ -62,9 +62,9 @@ interface DeferredDocument extends Pick<StoredRecord, 'bytes'> {
   readonly _id: { pipeline: string; topicId: string; deferred: string };
 }
 
-export class Writer implements TableWriter<Row> {
+export class CollectionWriter implements TableWriter<Row> {
   offset: number;
-  readonly #connection: Connection;
+  readonly #connection: MongoConnection;
   readonly #target: Collection;
   readonly #offsets: Collection<StoredOffset>;
   readonly #deferred: Collection<DeferredDocument>;
@@ -72,11 +72,16 @@ export class Writer implements TableWriter<Row> {
   readonly #partition: SinkPartition;
   readonly #id: StoredOffset['_id'];
 
-  constructor(connection: Connection, target: Collection, pipeline: string, from: SinkPartition) {
+  constructor(
+    connection: MongoConnection,
+    target: Collection,
+    pipeline: string,
+    from: SinkPartition,
+  ) {
     this.#connection = connection;
     this.#target = target;
-    this.#offsets = connection.db.collection(OFFSETS);
-    this.#deferred = connection.db.collection(OFFSETS, { promoteBuffers: true });
+    this.#offsets = connection.db.collection(OFFSETS_COLLECTION);
+    this.#deferred = connection.db.collection(OFFSETS_COLLECTION, { promoteBuffers: true });
     this.#session = connection.client.startSession();
     this.#partition = from;
     this.#id = { pipeline, topicId: from.topicId, partition: from.partition };
@@ -121,7 +126,7 @@ export class Writer implements TableWriter<Row> {
     await this.#transact(nextOffset, async () => {
       try {
         if (rows.length > 0)
-          await this.#target.bulkWrite(operationsOf(writesOf(rows)), { session });
+          await this.#target.bulkWrite(bulkOperationsOf(writesOf(rows)), { session });
         if (documents.length > 0) await this.#deferred.insertMany(documents, { session });
         return true;
       } catch (error) {
@@ -166,7 +171,7 @@ export class Writer implements TableWriter<Row> {
     try {
       while (!isEmpty) await this.#transact(this.offset, deleteSome);
     } catch (error) {
-      if (codeOf(error) !== WRITE_CONFLICT) throw error;
+      if (serverErrorCode(error) !== WRITE_CONFLICT) throw error;
       // Other partitions' writes keep aborting our transaction. Fence their writers by clearing the
       // session ids stored with their offsets. They then fail and back off, and we can retry.
       const others = { ...this.#all('partition'), _id: { $ne: this.#id } };
@@ -217,7 +222,7 @@ export class Writer implements TableWriter<Row> {
       const steps: { at: number; operation: AnyBulkWriteOperation }[] = [];
       for (const [at, { rows }] of groups.entries()) {
         const writes = writesOf(rows);
-        const operations = vacate ? await this.#reinsertion(writes) : operationsOf(writes);
+        const operations = vacate ? await this.#reinsertion(writes) : bulkOperationsOf(writes);
         for (const operation of operations) steps.push({ at, operation });
       }
       steps.sort((a, b) => Number('deleteOne' in b.operation) - Number('deleteOne' in a.operation));
@@ -234,14 +239,14 @@ export class Writer implements TableWriter<Row> {
         return false;
       }
     }).catch((error: unknown) => {
-      if (codeOf(error) !== WRITE_CONFLICT) throw error;
+      if (serverErrorCode(error) !== WRITE_CONFLICT) throw error;
       return false;
     });
     return isCommitted || refused.size > 0 ? refused : undefined;
   }
 
   /** Returns operations that delete the document and insert it again with `writes` applied. */
-  async #reinsertion(writes: readonly Write[]): Promise<AnyBulkWriteOperation[]> {
+  async #reinsertion(writes: readonly DocumentWrite[]): Promise<AnyBulkWriteOperation[]> {
     const [first] = writes;
     if (first === undefined) return [];
     const { filter } = first;
@@ -249,7 +254,7 @@ export class Writer implements TableWriter<Row> {
       ? await this.#target.findOne(filter, { session: this.#session, ...EXACT })
       : null;
     const kept = old === null ? [] : [{ ...first, isPartial: false, fields: old }];
-    return [{ deleteOne: { filter } }, ...operationsOf([...kept, ...writes])];
+    return [{ deleteOne: { filter } }, ...bulkOperationsOf([...kept, ...writes])];
   }
 
   /**
@@ -271,7 +276,7 @@ export class Writer implements TableWriter<Row> {
         this.offset = nextOffset;
         return true;
       } catch (error) {
-        if (codeOf(error) !== WRITE_CONFLICT || conflicts === CONFLICTS_MAX)
+        if (serverErrorCode(error) !== WRITE_CONFLICT || conflicts === CONFLICTS_MAX)
           this.#connection.explain(error);
       } finally {
         if (session.inTransaction()) await session.abortTransaction();
@@ -292,15 +297,16 @@ export class Writer implements TableWriter<Row> {
   }
 }
 
-const writesOf = (rows: readonly Row[]): Write[] => rows.flatMap(({ write }) => write ?? []);
+const writesOf = (rows: readonly Row[]): DocumentWrite[] =>
+  rows.flatMap(({ write }) => write ?? []);
 
 function classified(error: unknown): unknown {
   if (TOO_LARGE.test(String(error)))
     return new RefusedError('it is larger than the 16 MiB that MongoDB takes');
-  if (codeOf(error) === DUPLICATE_KEY) return new ConflictError(messageOf(error));
+  if (serverErrorCode(error) === DUPLICATE_KEY) return new ConflictError(messageOf(error));
   // With a case-insensitive collation, a write for the `_id` "ann" fails if "Ann" is stored, since
   // `_id` is immutable. A later record may delete "Ann", so report a conflict, which is retried.
-  if (codeOf(error) === IMMUTABLE_FIELD && messageOf(error).includes("'_id'"))
+  if (serverErrorCode(error) === IMMUTABLE_FIELD && messageOf(error).includes("'_id'"))
     return new ConflictError(messageOf(error));
-  return REFUSALS.has(codeOf(error)) ? new RefusedError(messageOf(error)) : error;
+  return REFUSALS.has(serverErrorCode(error)) ? new RefusedError(messageOf(error)) : error;
 }

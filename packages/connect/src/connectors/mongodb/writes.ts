@@ -4,10 +4,10 @@ import type { Change } from '../../changes.ts';
 import type { SinkRecord } from '../../connector.ts';
 import { FatalError, RefusedError } from '../../errors.ts';
 import { bufferOf, decode, isObject, jsonOf } from '../../values.ts';
-import type { Driver } from './connection.ts';
+import type { MongoDriver } from './connection.ts';
 import { parseInOrder, toBson } from './to-bson.ts';
 
-export interface Write {
+export interface DocumentWrite {
   /** The `_id` as text. Writes with the same identity are for the same document. */
   readonly identity: string;
   /** Whether the write keeps the document's fields that it does not name. */
@@ -19,16 +19,16 @@ export interface Write {
 
 export interface Row extends Change {
   /** The write for this change. A truncation has none. */
-  readonly write?: Write;
+  readonly write?: DocumentWrite;
 }
 
 const DB_REF = /^\$ref,\$id(,\$db)?$/;
 
-export function writeOf(
-  mongodb: Driver,
+export function documentWriteOf(
+  mongodb: MongoDriver,
   { record, row, isPartial = false }: Change,
   isExtended: boolean,
-): Write {
+): DocumentWrite {
   const source = isExtended ? undefined : envelopeWith('"mongodb"', record)?.['source'];
   if (isObject(source) && source['connector'] === 'mongodb')
     throw new FatalError('these records come from MongoDB; set "extendedJson: true" in the sink');
@@ -56,7 +56,7 @@ export function writeOf(
  * The writes of each document are merged, so a unique index sees only their result. Deletions go first, because each switch
  * between updates and deletions costs a round trip.
  */
-export function operationsOf(writes: readonly Write[]): AnyBulkWriteOperation[] {
+export function bulkOperationsOf(writes: readonly DocumentWrite[]): AnyBulkWriteOperation[] {
   const documents = new Map<string, { filter: Document; parts: unknown[] }>();
   for (const { identity, isPartial, filter, fields } of writes) {
     const parts = isPartial ? (documents.get(identity)?.parts ?? ['$$ROOT']) : [];

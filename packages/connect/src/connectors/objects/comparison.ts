@@ -3,17 +3,20 @@ import { posix } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
 import type { DeliveredRange, SinkVerification } from '../../connector.ts';
 import { bufferOf } from '../../values.ts';
-import { originOf, parseFileName } from './names.ts';
+import { originHash, parseFileName } from './names.ts';
 import type { FileName } from './names.ts';
-import type { Row } from './spool.ts';
+import type { SpoolRow } from './spool.ts';
 import type { StoredFile } from './store.ts';
-import type { Target } from './writer.ts';
+import type { FileTarget } from './writer.ts';
 
 type Published = StoredFile & FileName;
 /** A file that this pipeline wrote. Its records from offset `timelineEnd` on were lost in a failover or restore. */
 type OwnFile = Published & { readonly timelineEnd: number };
 
-export async function compare(target: Target, verification: SinkVerification<Row>): Promise<void> {
+export async function verifyFiles(
+  target: FileTarget,
+  verification: SinkVerification<SpoolRow>,
+): Promise<void> {
   const { ranges, signal } = verification;
   for (const topic of new Set(ranges.map((range) => range.topic))) {
     const files: Published[] = [];
@@ -27,7 +30,7 @@ export async function compare(target: Target, verification: SinkVerification<Row
     for (const range of ranges.filter((each) => each.topic === topic)) {
       const { timelineEnds = new Map([[range.topicId, Infinity]]) } = range;
       const own = [...timelineEnds].flatMap(([id, timelineEnd]) => {
-        const origin = originOf(target.pipeline, id);
+        const origin = originHash(target.pipeline, id);
         return files
           .filter((file) => file.origin === origin && file.partition === range.partition)
           .filter(
@@ -38,7 +41,7 @@ export async function compare(target: Target, verification: SinkVerification<Row
       });
       const readers = own
         .sort((a, b) => b.first - a.first)
-        .map((file) => new Reader(file, range, target, verification));
+        .map((file) => new FileLineReader(file, range, target, verification));
       await comparePartition(readers, range, verification);
     }
   }
@@ -46,11 +49,11 @@ export async function compare(target: Target, verification: SinkVerification<Row
 
 /** Compares a partition's records with its files. `waiting` has a reader for each file, the oldest one last. */
 async function comparePartition(
-  waiting: Reader[],
+  waiting: FileLineReader[],
   range: DeliveredRange,
-  verification: SinkVerification<Row>,
+  verification: SinkVerification<SpoolRow>,
 ): Promise<void> {
-  const open = new Set<Reader>();
+  const open = new Set<FileLineReader>();
   for await (const rows of verification.read(range)) {
     for (const row of rows) {
       for (let next; (next = waiting.at(-1)) && next.file.first <= row.offset; waiting.pop())
@@ -83,12 +86,12 @@ interface Line {
   readonly offset: number;
 }
 
-class Reader {
+class FileLineReader {
   readonly file: OwnFile;
   /** False if lines can only be matched to records by counting, but retention has deleted the file's first record. */
   readonly isComparable: boolean;
   readonly #range: DeliveredRange;
-  readonly #verification: SinkVerification<Row>;
+  readonly #verification: SinkVerification<SpoolRow>;
   readonly #offsetPattern: RegExp | undefined;
   readonly #lines: AsyncIterator<Buffer>;
   #ahead: Line | undefined;
@@ -97,8 +100,8 @@ class Reader {
   constructor(
     file: OwnFile,
     range: DeliveredRange,
-    { store, format }: Target,
-    verification: SinkVerification<Row>,
+    { store, format }: FileTarget,
+    verification: SinkVerification<SpoolRow>,
   ) {
     this.file = file;
     this.isComparable = format.offsetPattern !== undefined || file.first >= range.from;
@@ -110,7 +113,7 @@ class Reader {
     );
   }
 
-  mayHave({ offset, folder }: Row): boolean {
+  mayHave({ offset, folder }: SpoolRow): boolean {
     if (offset >= this.file.timelineEnd) return false;
     if (this.#offsetPattern) return (this.#ahead?.offset ?? offset) <= offset;
     return posix.dirname(this.file.path) === posix.join(this.#range.topic, folder);

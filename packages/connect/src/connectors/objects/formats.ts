@@ -10,7 +10,7 @@ export const NEWLINE = 0x0a;
 
 export type ReadRange = (from: number, to: number) => Promise<Uint8Array>;
 
-export interface Format {
+export interface FileFormat {
   readonly extension: string;
   /** Formats a record as one line, without the line ending. */
   line(record: SinkRecord): Uint8Array | string;
@@ -21,7 +21,7 @@ export interface Format {
   readonly offsetPattern?: RegExp;
 }
 
-export const LINES: Format = {
+export const LINES_FORMAT: FileFormat = {
   extension: 'txt',
   line({ value }) {
     if (value !== null && !value.includes(NEWLINE)) return value;
@@ -43,10 +43,10 @@ export const LINES: Format = {
   },
 };
 
-const timeOf = rememberingLast((ms) => new Date(ms).toISOString());
+const timeOf = memoizeLast((ms) => new Date(ms).toISOString());
 
-export const JSON_LINES: Format = {
-  ...LINES,
+export const JSON_LINES_FORMAT: FileFormat = {
+  ...LINES_FORMAT,
   extension: 'jsonl',
   offsetPattern: /^\{"partition":\d+,"offset":(\d+),/,
   line: ({ partition, offset, timestamp, key, value, headers }) =>
@@ -61,7 +61,7 @@ export const headersJson = (headers: SinkRecord['headers']): string =>
     : `[${headers.map(([name, value]) => `{"name":${JSON.stringify(name)},${member('value', value)}}`).join()}]`;
 
 /** Caches the last result of `textFor`, because neighbouring records often have the same time. */
-export function rememberingLast(textFor: (time: number) => string): (time: number) => string {
+export function memoizeLast(textFor: (time: number) => string): (time: number) => string {
   let last = { time: NaN, text: '' };
   return (time) => (time === last.time ? last : (last = { time, text: textFor(time) })).text;
 }

@@ -11,10 +11,10 @@ import { messageOf } from '@relevo/base/errors';
 import { z } from 'zod';
 import type { ConnectorFactory, Sink } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
-import { checked, duration, oneOrMore } from '../../pipeline/settings.ts';
+import { parseSettings, durationSetting, oneOrMore } from '../../pipeline/settings.ts';
 import { decode } from '../../values.ts';
 import { FILE_SETTINGS, FILE_TEMPLATE, fileSink } from './sink.ts';
-import { joined, timed } from './store.ts';
+import { coalesceChunks, withProgressTimeout } from './store.ts';
 import type { Bytes, Store, StoredFile } from './store.ts';
 
 const SETTINGS = z.strictObject({
@@ -27,7 +27,7 @@ const SETTINGS = z.strictObject({
   path: z.string().regex(/^\/[^:]*$/, 'use an absolute path without ":", such as /data/archive'),
   user: z.string().min(1).optional(),
   delegationToken: z.string().min(1).optional(),
-  timeout: duration.default(60_000),
+  timeout: durationSetting.default(60_000),
   ...FILE_SETTINGS,
 });
 
@@ -56,7 +56,7 @@ sink:
 ${FILE_TEMPLATE}`;
 
 export const create: ConnectorFactory<Sink> = (given, context) => {
-  const settings = checked(SETTINGS, given);
+  const settings = parseSettings(SETTINGS, given);
   return fileSink(new HdfsStore(settings), settings, context);
 };
 
@@ -81,14 +81,14 @@ class HdfsStore implements Store {
     const { Location } = parsed(LOCATION, await this.#ask('PUT', path, query, signal));
     // A data node sends "100 Continue" without being asked, which `fetch` takes for an error.
     const { request } = Location.startsWith('https:') ? https : http;
-    await timed(this.#settings.timeout, signal, async (signal, progress) => {
+    await withProgressTimeout(this.#settings.timeout, signal, async (signal, progress) => {
       const headers = { 'content-type': 'application/octet-stream' };
       const upload = request(Location, { method: 'PUT', headers, signal });
       try {
         const response = await new Promise<http.IncomingMessage>((resolve, reject) => {
           // Copy each chunk, because `content` reuses its buffer while the stream may still hold
           // it.
-          const body = Readable.from(joined(content, 1), { objectMode: false });
+          const body = Readable.from(coalesceChunks(content, 1), { objectMode: false });
           pipeline(body, upload.on('response', resolve).on('error', reject)).catch(reject);
           body.on('data', progress);
         });
@@ -174,7 +174,7 @@ class HdfsStore implements Store {
       try {
         const url = `${node}/webhdfs/v1${encoded}?${search}`;
         const headers = this.#isFailing ? { connection: 'close' } : {};
-        const answer = await timed(timeout, signal, (signal) =>
+        const answer = await withProgressTimeout(timeout, signal, (signal) =>
           this.#fetch(url, { method, headers, signal }),
         );
         this.#nameNodes = [...new Set([node, ...this.#nameNodes])];

@@ -8,7 +8,7 @@ import { promisify } from 'node:util';
 import { z } from 'zod';
 import type { ConnectorFactory, Sink } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
-import { checked } from '../../pipeline/settings.ts';
+import { parseSettings } from '../../pipeline/settings.ts';
 import { FILE_SETTINGS, FILE_TEMPLATE, fileSink } from './sink.ts';
 import type { Bytes, Store, StoredFile } from './store.ts';
 
@@ -24,7 +24,7 @@ sink:
 ${FILE_TEMPLATE}`;
 
 export const create: ConnectorFactory<Sink> = (given, context) => {
-  const settings = checked(SETTINGS, given);
+  const settings = parseSettings(SETTINGS, given);
   return fileSink(new LocalStore(resolve(context.directory, settings.path)), settings, context);
 };
 

@@ -15,7 +15,7 @@ export interface FileName {
 }
 
 /** A hash for file names that tells pipelines apart, and a topic from an earlier one with the same name. */
-export const originOf = (pipeline: string, topicId: string): string =>
+export const originHash = (pipeline: string, topicId: string): string =>
   createHash('sha256').update(`${pipeline} ${topicId}`).digest('hex').slice(0, 12);
 
 export const fileName = ({ partition, first, last, origin }: FileName, unique: string): string =>

@@ -5,11 +5,11 @@ import type { SchemaElement } from 'hyparquet-writer';
 import { ByteWriter, ParquetWriter } from 'hyparquet-writer';
 import { envelopeOf } from '../../changes.ts';
 import { FatalError, RefusedError } from '../../errors.ts';
-import { isUnavailable } from '../../unavailable.ts';
+import { isToastPlaceholder } from '../../unavailable.ts';
 import { bufferOf, decode, isObject, jsonOf, textOf } from '../../values.ts';
 import { headersJson } from './formats.ts';
-import type { Format, ReadRange } from './formats.ts';
-import { joined } from './store.ts';
+import type { FileFormat, ReadRange } from './formats.ts';
+import { coalesceChunks } from './store.ts';
 import type { Bytes } from './store.ts';
 
 /** The size of a row group, in bytes of spooled lines. It is built in memory, and blocks the event loop. */
@@ -48,7 +48,7 @@ const ENVELOPE: readonly SchemaElement[] = [
 ];
 
 /** `columns`: fields of the value that get a column of their own. */
-export function parquet(columns: Readonly<Record<string, ColumnType>>): Format {
+export function parquetFormat(columns: Readonly<Record<string, ColumnType>>): FileFormat {
   const fields = Object.entries(columns);
   const taken = fields.find(([field]) => ENVELOPE.some(({ name }) => name === field.toLowerCase()));
   if (taken)
@@ -94,7 +94,7 @@ function withRowFields(value: unknown): unknown {
   // In a MongoDB change event, the row is a string that holds JSON.
   const row = typeof given === 'string' ? decode(given) : given;
   if (!isObject(row)) return value;
-  const known = Object.entries(row).filter(([, field]) => !isUnavailable(field));
+  const known = Object.entries(row).filter(([, field]) => !isToastPlaceholder(field));
   return { ...Object.fromEntries(known), ...value };
 }
 
@@ -118,7 +118,7 @@ async function* write(columns: readonly SchemaElement[], lines: Bytes): AsyncIte
     writer,
     schema: [{ name: 'root', num_children: columns.length }, ...optional],
   });
-  for await (const group of joined(lines, ROW_GROUP_BYTES)) {
+  for await (const group of coalesceChunks(lines, ROW_GROUP_BYTES)) {
     const rows = group
       .toString()
       .split('\n')

@@ -8,10 +8,10 @@ import { z } from 'zod';
 import type { ConnectorFactory, Sink } from '../../connector.ts';
 import { driver } from '../../drivers.ts';
 import { FatalError } from '../../errors.ts';
-import { checked, duration, flag } from '../../pipeline/settings.ts';
-import { closeIdle } from '../keep-alive.ts';
+import { parseSettings, durationSetting, booleanSetting } from '../../pipeline/settings.ts';
+import { closeIdleSockets } from '../keep-alive.ts';
 import { FILE_SETTINGS, FILE_TEMPLATE, fileSink } from './sink.ts';
-import { timed } from './store.ts';
+import { withProgressTimeout } from './store.ts';
 import type { Bytes, Store, StoredFile } from './store.ts';
 
 /** The AWS SDK's own defaults. */
@@ -33,13 +33,13 @@ const SETTINGS = z
     endpoint: z
       .url({ protocol: /^https?$/, error: 'use http://HOST:PORT or https://HOST' })
       .optional(),
-    pathStyle: flag.optional(),
+    pathStyle: booleanSetting.optional(),
     accessKeyId: z.string().min(1).optional(),
     secretAccessKey: z.string().min(1).optional(),
     sessionToken: z.string().optional(),
     encryption: z.enum(['AES256', 'aws:kms', 'aws:kms:dsse']).optional(),
     kmsKeyId: z.string().min(1).optional(),
-    timeout: duration.default(60_000),
+    timeout: durationSetting.default(60_000),
     ...FILE_SETTINGS,
   })
   .refine(
@@ -71,7 +71,7 @@ sink:
 ${FILE_TEMPLATE}`;
 
 export const create: ConnectorFactory<Sink> = (given, context) => {
-  const settings = checked(SETTINGS, given);
+  const settings = parseSettings(SETTINGS, given);
   const {
     endpoint,
     region = endpoint && 'us-east-1',
@@ -231,32 +231,32 @@ class S3Store implements Store {
     timeouts = 1,
   ): Promise<Result> {
     const { timeout, bucket, accessKeyId } = this.#settings;
-    return timed(timeout * timeouts, signal, (abortSignal) => send({ abortSignal })).catch(
-      (error: Error) => {
-        if (!isMissingKey(error)) this.#agents.forEach(closeIdle);
-        const arn = `arn:aws:s3:::${bucket}`;
-        // An expired token is fatal only if it comes from the settings. The AWS SDK renews the
-        // token of an IAM role by itself.
-        const renewal =
-          accessKeyId &&
-          'set the keys and "sessionToken" of a current session, or remove them to use a role';
-        const advice = {
-          NoSuchBucket: `create it: aws s3 mb s3://${bucket}`,
-          InvalidAccessKeyId: 'correct "accessKeyId"; a temporary key also needs "sessionToken"',
-          ExpiredToken: renewal,
-          InvalidToken: renewal,
-          InvalidTokenId: renewal,
-          SignatureDoesNotMatch: 'correct "secretAccessKey"',
-          PermanentRedirect: 'correct "region"',
-          AuthorizationHeaderMalformed: 'correct "region"',
-          AccessDenied: `allow s3:ListBucket on ${arn}, and s3:GetObject, s3:PutObject, s3:DeleteObject and s3:AbortMultipartUpload on ${arn}/${this.#prefix}*; if a policy asks for encryption, set "encryption" or "kmsKeyId"`,
-        }[error.name];
-        if (!advice) throw error;
-        throw new FatalError(
-          `${this.name} answers ${error.name} ${JSON.stringify(error.message)}; ${advice}`,
-        );
-      },
-    );
+    return withProgressTimeout(timeout * timeouts, signal, (abortSignal) =>
+      send({ abortSignal }),
+    ).catch((error: Error) => {
+      if (!isMissingKey(error)) this.#agents.forEach(closeIdleSockets);
+      const arn = `arn:aws:s3:::${bucket}`;
+      // An expired token is fatal only if it comes from the settings. The AWS SDK renews the
+      // token of an IAM role by itself.
+      const renewal =
+        accessKeyId &&
+        'set the keys and "sessionToken" of a current session, or remove them to use a role';
+      const advice = {
+        NoSuchBucket: `create it: aws s3 mb s3://${bucket}`,
+        InvalidAccessKeyId: 'correct "accessKeyId"; a temporary key also needs "sessionToken"',
+        ExpiredToken: renewal,
+        InvalidToken: renewal,
+        InvalidTokenId: renewal,
+        SignatureDoesNotMatch: 'correct "secretAccessKey"',
+        PermanentRedirect: 'correct "region"',
+        AuthorizationHeaderMalformed: 'correct "region"',
+        AccessDenied: `allow s3:ListBucket on ${arn}, and s3:GetObject, s3:PutObject, s3:DeleteObject and s3:AbortMultipartUpload on ${arn}/${this.#prefix}*; if a policy asks for encryption, set "encryption" or "kmsKeyId"`,
+      }[error.name];
+      if (!advice) throw error;
+      throw new FatalError(
+        `${this.name} answers ${error.name} ${JSON.stringify(error.message)}; ${advice}`,
+      );
+    });
   }
 }
 

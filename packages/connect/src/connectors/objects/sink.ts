@@ -2,18 +2,18 @@
 import { z } from 'zod';
 import type { ConnectorContext, Sink } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
-import { duration, size } from '../../pipeline/settings.ts';
-import { named } from '../../targets/targets.ts';
-import type { Targeted } from '../../targets/targets.ts';
-import { compare } from './comparison.ts';
-import { JSON_LINES, LINES, rememberingLast } from './formats.ts';
-import type { Format } from './formats.ts';
+import { durationSetting, sizeSetting } from '../../pipeline/settings.ts';
+import { namedTargets } from '../../targets/targets.ts';
+import type { ConnectorWithTargets } from '../../targets/targets.ts';
+import { verifyFiles } from './comparison.ts';
+import { JSON_LINES_FORMAT, LINES_FORMAT, memoizeLast } from './formats.ts';
+import type { FileFormat } from './formats.ts';
 import type { ColumnType } from './parquet.ts';
-import { Spool } from './spool.ts';
-import type { Row } from './spool.ts';
+import { SpoolFile } from './spool.ts';
+import type { SpoolRow } from './spool.ts';
 import type { Store } from './store.ts';
 import { FileWriter } from './writer.ts';
-import type { Target } from './writer.ts';
+import type { FileTarget } from './writer.ts';
 
 /** Records per batch. Larger batches outlive V8's minor garbage collections, which makes the heap grow. */
 const BATCH_RECORDS = 250;
@@ -42,10 +42,10 @@ export const FILE_SETTINGS: { [Name in keyof Required<Settings>]: z.ZodType<Sett
       `use names of letters, digits, "=", "-", "_" and ${TIME_FIELDS.join(', ')}, with "/" between them`,
     )
     .default('date={year}-{month}-{day}'),
-  maxSize: size
+  maxSize: sizeSetting
     .refine((bytes) => bytes <= FILE_BYTES_MAX, 'use at most 4GiB')
     .default(64 * 1024 * 1024),
-  maxAge: duration.default(60_000),
+  maxAge: durationSetting.default(60_000),
 };
 
 /** The settings that the pipeline templates for S3, HDFS and local folders share. */
@@ -61,10 +61,10 @@ export async function fileSink(
   store: Store,
   settings: Settings,
   { name }: ConnectorContext,
-): Promise<Sink<Row> & Targeted> {
+): Promise<Sink<SpoolRow> & ConnectorWithTargets> {
   const { folders, maxSize, maxAge } = settings;
   const format = await formatOf(settings);
-  const target: Target = {
+  const target: FileTarget = {
     pipeline: name,
     store,
     format,
@@ -72,12 +72,12 @@ export async function fileSink(
     maxAge,
     inTurn: limiter(UPLOADS_MAX),
   };
-  const folderOf = rememberingLast((minutes) => {
+  const folderOf = memoizeLast((minutes) => {
     const parts = new Date(minutes * 60_000).toISOString().match(/\d+/g);
     return folders.replace(/\{\w+\}/g, (field) => parts?.[TIME_FIELDS.indexOf(field)] ?? '');
   });
   return {
-    targets: named('writes', 'path', [store.name]),
+    targets: namedTargets('writes', 'path', [store.name]),
     // A file's size is only checked between batches, so a small `maxSize` needs small batches.
     batchRecords: Math.min(BATCH_RECORDS, Math.ceil(maxSize / 1024)),
     convert: (record) => ({
@@ -91,24 +91,24 @@ export async function fileSink(
       return writer;
     },
     check: (signal) => check(store, signal),
-    verify: (verification) => compare(target, verification),
+    verify: (verification) => verifyFiles(target, verification),
     close: async () => store.close?.(),
   };
 }
 
-async function formatOf({ format, columns }: Settings): Promise<Format> {
-  if (format === 'parquet') return (await import('./parquet.ts')).parquet(columns ?? {});
+async function formatOf({ format, columns }: Settings): Promise<FileFormat> {
+  if (format === 'parquet') return (await import('./parquet.ts')).parquetFormat(columns ?? {});
   if (columns !== undefined) throw new FatalError('columns needs "format: parquet"');
-  return format === 'lines' ? LINES : JSON_LINES;
+  return format === 'lines' ? LINES_FORMAT : JSON_LINES_FORMAT;
 }
 
 async function check(store: Store, signal: AbortSignal): Promise<string[]> {
-  new Spool().close();
+  new SpoolFile().close();
   await store.check(signal);
   return [`can write to ${store.name}`];
 }
 
-function limiter(count: number): Target['inTurn'] {
+function limiter(count: number): FileTarget['inTurn'] {
   const lanes = Array.from({ length: count }, () => Promise.resolve());
   return (work) => {
     const done = Promise.resolve(lanes.shift()).then(work);

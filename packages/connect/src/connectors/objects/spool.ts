@@ -13,7 +13,7 @@ const EXTENT_BYTES = 256 * 1024;
 /** A shared write buffer. With a new one per write, about 32 MiB of garbage would pile up before V8 frees it. */
 const scratch = Buffer.allocUnsafe(EXTENT_BYTES);
 
-export interface Row {
+export interface SpoolRow {
   readonly offset: number;
   readonly folder: string;
   readonly line: Uint8Array | string;
@@ -27,7 +27,7 @@ interface Spooled {
 }
 
 /** A temporary file of lines. Its I/O is synchronous, so that all partitions can share one write buffer. */
-export class Spool {
+export class SpoolFile {
   readonly folders: Map<string, Spooled> = new Map();
   bytes = 0;
   #extents = 0;
@@ -45,8 +45,8 @@ export class Spool {
     return this.folders.size >= FOLDERS_MAX || this.#extents >= EXTENTS_MAX;
   }
 
-  add(rows: readonly Row[]): void {
-    const added = new Map<Spooled, Row['line'][]>();
+  add(rows: readonly SpoolRow[]): void {
+    const added = new Map<Spooled, SpoolRow['line'][]>();
     for (const { folder, offset, line } of rows) {
       let spooled = this.folders.get(folder);
       if (spooled === undefined)
@@ -93,7 +93,7 @@ export class Spool {
 }
 
 /** Joins the lines, each with a newline. The next call may overwrite the returned buffer. */
-function withLineEnds(lines: readonly Row['line'][]): Buffer {
+function withLineEnds(lines: readonly SpoolRow['line'][]): Buffer {
   if (lines.every((line) => typeof line === 'string')) return Buffer.from(`${lines.join('\n')}\n`);
   const parts = lines.map((line) => (typeof line === 'string' ? Buffer.from(line) : line));
   const size = parts.reduce((sum, { length }) => sum + length + 1, 0);

@@ -27,7 +27,7 @@ export interface Store {
 }
 
 /** Copies the chunks into new buffers of at least `bytesMin` bytes each. Only the last buffer may be smaller. */
-export async function* joined(content: Bytes, bytesMin: number): AsyncIterable<Buffer> {
+export async function* coalesceChunks(content: Bytes, bytesMin: number): AsyncIterable<Buffer> {
   const pieces: Uint8Array[] = [];
   let bytes = 0;
   for await (const piece of content) {
@@ -40,7 +40,7 @@ export async function* joined(content: Bytes, bytesMin: number): AsyncIterable<B
 }
 
 /** Aborts `call` with `signal`, or when it has neither ended nor reported progress for `timeoutMs`. */
-export async function timed<Result>(
+export async function withProgressTimeout<Result>(
   timeoutMs: number,
   signal: AbortSignal,
   call: (signal: AbortSignal, progress: () => void) => Promise<Result>,

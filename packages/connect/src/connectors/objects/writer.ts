@@ -11,51 +11,51 @@
 import { randomBytes } from 'node:crypto';
 import { posix } from 'node:path';
 import type { SinkPartition, SinkWriter } from '../../connector.ts';
-import type { Format } from './formats.ts';
+import type { FileFormat } from './formats.ts';
 import {
   SEAL_PREFIX,
   fileName,
-  originOf,
+  originHash,
   parseFileName,
   parseStagedName,
   stagedName,
   stagingFolder,
 } from './names.ts';
-import { Spool } from './spool.ts';
-import type { Row } from './spool.ts';
+import { SpoolFile } from './spool.ts';
+import type { SpoolRow } from './spool.ts';
 import type { Store } from './store.ts';
 
-export interface Target {
+export interface FileTarget {
   readonly pipeline: string;
   readonly store: Store;
-  readonly format: Format;
+  readonly format: FileFormat;
   readonly maxSize: number;
   readonly maxAge: number;
   /** Queues an upload, to limit the concurrent uploads of all partitions and so their memory. */
   readonly inTurn: (upload: () => Promise<void>) => Promise<void>;
 }
 
-export class FileWriter implements SinkWriter<Row> {
+export class FileWriter implements SinkWriter<SpoolRow> {
   /** Set only if this writer was fenced after a failover or restore. It is then a marker, not a real offset. */
   offset: number | undefined;
-  readonly #target: Target;
+  readonly #target: FileTarget;
   readonly #partition: SinkPartition;
   readonly #origin: string;
   readonly #staging: string;
   #committedOffset: number;
   #nextOffset: number;
-  #pending: { readonly spool: Spool; readonly dueMs: number } | undefined;
+  #pending: { readonly spool: SpoolFile; readonly dueMs: number } | undefined;
 
-  constructor(target: Target, partition: SinkPartition) {
+  constructor(target: FileTarget, partition: SinkPartition) {
     this.#target = target;
     this.#partition = partition;
-    this.#origin = originOf(target.pipeline, partition.topicId);
+    this.#origin = originHash(target.pipeline, partition.topicId);
     this.#staging = stagingFolder(this.#origin, partition.partition);
     this.#committedOffset = this.#nextOffset = partition.offset;
   }
 
-  async write(rows: readonly Row[], nextOffset: number): Promise<void> {
-    this.#pending ??= { spool: new Spool(), dueMs: performance.now() + this.#target.maxAge };
+  async write(rows: readonly SpoolRow[], nextOffset: number): Promise<void> {
+    this.#pending ??= { spool: new SpoolFile(), dueMs: performance.now() + this.#target.maxAge };
     this.#pending.spool.add(rows);
     this.#nextOffset = nextOffset;
   }

@@ -14,50 +14,50 @@ import { FatalError } from '../../errors.ts';
 import { decode, isObject } from '../../values.ts';
 import { databaseId, describeTable } from './catalog.ts';
 import type { Table } from './catalog.ts';
-import { ChangeReader } from './change-reader.ts';
-import { copyTable, estimateRows, holdTable } from './copy.ts';
-import { topicOf } from './envelope.ts';
-import { normalFormsOf } from './equal-keys.ts';
-import { Inspector } from './inspector.ts';
-import { decodeMessage, lsnText, parseLsn, statusUpdate } from './pgoutput.ts';
-import { LOG, NO_LSN } from './positions.ts';
-import type { Position, Positions } from './positions.ts';
-import { entriesOf, publish } from './publication.ts';
-import type { Selection } from './selection.ts';
-import { evict, quoted } from './session.ts';
-import type { Session } from './session.ts';
-import { shapesOf } from './shape.ts';
+import { WalChangeReader } from './change-reader.ts';
+import { copyTable, estimateRows, lockTableForCopy } from './copy.ts';
+import { tableTopicName } from './envelope.ts';
+import { keyNormalizersOf } from './equal-keys.ts';
+import { DdlMonitor } from './inspector.ts';
+import { decodeMessage, lsnText, parseLsn, standbyStatusUpdate } from './pgoutput.ts';
+import { WAL_POSITION_KEY, NO_LSN } from './positions.ts';
+import type { PostgresPosition, PositionTracker } from './positions.ts';
+import { publicationEntries, ensurePublication } from './publication.ts';
+import type { TableSelection } from './selection.ts';
+import { terminateOtherSessions, quoteIdentifier } from './session.ts';
+import type { PostgresSession } from './session.ts';
+import { readTableShapes } from './shape.ts';
 import { requireOwnSlot } from './slot-owner.ts';
-import { BEGIN_ANEW, beginSnapshot, describeSlot, requireChangesFrom } from './slot.ts';
+import { RESET_ADVICE, beginSnapshot, describeSlot, requireChangesFrom } from './slot.ts';
 
 /** The interval of status updates to PostgreSQL, and of position updates while no records arrive. */
 export const STATUS_INTERVAL_MS = 500;
 /** How often the source inspects the catalog and looks up the end of the WAL. */
 const INSPECT_INTERVAL_MS = 2_000;
 
-type Batch = SourceBatch<Position>;
+type Batch = SourceBatch<PostgresPosition>;
 
-export interface CaptureOptions extends Selection {
+export interface CaptureOptions extends TableSelection {
   readonly slot: string;
   readonly pipeline: string;
   readonly timeout: number;
 }
 
 export interface CaptureDeps {
-  readonly session: Session;
+  readonly session: PostgresSession;
   /**
    * A separate connection for copying tables. If the replication connection did that, PostgreSQL
    * would cache a table's current columns there, and wrongly use them to decode older WAL entries.
    */
-  readonly snapshot: Session;
-  readonly replication: Session;
-  readonly positions: Positions;
+  readonly snapshot: PostgresSession;
+  readonly replication: PostgresSession;
+  readonly positions: PositionTracker;
   readonly topics: SourceTopics | undefined;
   readonly logger: ClientLogger;
   readonly signal: AbortSignal;
 }
 
-export class Capture {
+export class PostgresCapture {
   readonly #options: CaptureOptions;
   readonly #deps: CaptureDeps;
 
@@ -71,32 +71,34 @@ export class Capture {
     const { slot: name, tables } = this.#options;
     const { session, positions, logger } = this.#deps;
     const own = { name, database: await databaseId(session) };
-    await requireOwnSlot(session, name, positions.all.get(LOG));
-    if (!positions.all.has(LOG)) yield* this.#claim(own);
+    await requireOwnSlot(session, name, positions.all.get(WAL_POSITION_KEY));
+    if (!positions.all.has(WAL_POSITION_KEY)) yield* this.#commitPlaceholderPosition(own);
     for (const table of positions.all.keys()) {
-      if (table === LOG || tables.some(({ sql }) => sql === table)) continue;
+      if (table === WAL_POSITION_KEY || tables.some(({ sql }) => sql === table)) continue;
       logger.warn('a table is no longer read', { table });
       positions.set(table, null);
     }
-    await evict(session, name);
+    await terminateOtherSessions(session, name);
     const slot = await describeSlot(session, name);
-    const { lsn } = positions.get(LOG);
+    const { lsn } = positions.get(WAL_POSITION_KEY);
     if (lsn !== NO_LSN) requireChangesFrom(lsn, name, slot);
-    else if (slot?.confirmed) positions.update(LOG, { lsn: slot.confirmed });
+    else if (slot?.confirmed) positions.update(WAL_POSITION_KEY, { lsn: slot.confirmed });
     await this.#requirePublished();
-    positions.update(LOG, { slot: own });
-    await publish(session, name, tables, 'COMMIT');
-    await new Inspector(this.#options, this.#deps).inspect();
+    positions.update(WAL_POSITION_KEY, { slot: own });
+    await ensurePublication(session, name, tables, 'COMMIT');
+    await new DdlMonitor(this.#options, this.#deps).inspect();
     yield* this.#copy();
-    yield* this.#follow();
+    yield* this.#followWal();
   }
 
   /**
    * Commits a placeholder position before we create the replication slot. If a later run finds the
    * slot but no stored position, it knows that this pipeline did not create the slot.
    */
-  async *#claim(slot: NonNullable<Position['slot']>): AsyncIterable<Batch> {
-    this.#deps.positions.set(LOG, { lsn: NO_LSN, slot });
+  async *#commitPlaceholderPosition(
+    slot: NonNullable<PostgresPosition['slot']>,
+  ): AsyncIterable<Batch> {
+    this.#deps.positions.set(WAL_POSITION_KEY, { lsn: NO_LSN, slot });
     yield* this.#commit();
   }
 
@@ -104,7 +106,7 @@ export class Capture {
     const { copy, outbox, formatOf } = this.#options;
     const { session, snapshot, positions } = this.#deps;
     const tables = this.#options.tables.filter(({ sql }) => !positions.all.get(sql)?.isCopied);
-    if (positions.get(LOG).lsn !== NO_LSN && tables.length === 0) return;
+    if (positions.get(WAL_POSITION_KEY).lsn !== NO_LSN && tables.length === 0) return;
     // Commit each table's position before its first row. If a restart found rows in the topic but
     // no position, it would assume that the pipeline was reset, and emit a truncate event.
     yield* this.#commit(await this.#beginCopy(tables));
@@ -142,13 +144,13 @@ export class Capture {
     const { session, snapshot, positions } = this.#deps;
     const stale = new Set<Table>();
     for (const table of copy ? tables : []) if (await this.#isStale(table)) stale.add(table);
-    const isNew = positions.get(LOG).lsn === NO_LSN;
-    const entries = await entriesOf(session, slot);
+    const isNew = positions.get(WAL_POSITION_KEY).lsn === NO_LSN;
+    const entries = await publicationEntries(session, slot);
     await this.#configure(snapshot);
     const lsn = await beginSnapshot(snapshot, isNew ? slot : undefined);
-    for (const table of copy ? tables : []) await holdTable(snapshot, table);
-    const shapes = await shapesOf(snapshot, tables);
-    if (isNew) positions.update(LOG, { lsn });
+    for (const table of copy ? tables : []) await lockTableForCopy(snapshot, table);
+    const shapes = await readTableShapes(snapshot, tables);
+    if (isNew) positions.update(WAL_POSITION_KEY, { lsn });
     for (const table of tables) {
       const { sql, oid } = table;
       if (positions.all.has(sql) && !stale.has(table))
@@ -184,21 +186,21 @@ export class Capture {
         source['table'] === table.name
       );
     };
-    return topics?.hasWritten(topicOf(pipeline, table), isOwn);
+    return topics?.hasWritten(tableTopicName(pipeline, table), isOwn);
   }
 
-  async *#follow(): AsyncIterable<Batch> {
+  async *#followWal(): AsyncIterable<Batch> {
     const { slot } = this.#options;
     const { session, replication, positions } = this.#deps;
-    const inspector = new Inspector(this.#options, this.#deps);
-    const { lsn: start } = positions.get(LOG);
+    const inspector = new DdlMonitor(this.#options, this.#deps);
+    const { lsn: start } = positions.get(WAL_POSITION_KEY);
     let confirmed = parseLsn(start);
     const scattered = await this.#scatteredTables();
-    const reader = new ChangeReader(this.#options, { session, positions, inspector, scattered });
+    const reader = new WalChangeReader(this.#options, { session, positions, inspector, scattered });
     await this.#configure(replication);
-    const command = `START_REPLICATION SLOT ${quoted(slot)} LOGICAL ${start} (proto_version '1', publication_names '${slot}', messages 'true')`;
+    const command = `START_REPLICATION SLOT ${quoteIdentifier(slot)} LOGICAL ${start} (proto_version '1', publication_names '${slot}', messages 'true')`;
     const reporting = setInterval(
-      () => replication.send(statusUpdate(confirmed)),
+      () => replication.send(standbyStatusUpdate(confirmed)),
       STATUS_INTERVAL_MS,
     );
     let [yieldedMs, inspectedMs, logEnd] = [-Infinity, -Infinity, 0n];
@@ -214,12 +216,13 @@ export class Capture {
         }
         for await (const records of reader.read(messages)) {
           const { lsn, count } = reader;
-          await inspector.reached(lsn);
+          await inspector.onLsnReached(lsn);
           const isDue = inspector.needsRestart || nowMs - yieldedMs >= STATUS_INTERVAL_MS;
           if (records.length === 0 && !isDue) continue;
           yieldedMs = nowMs;
           const text = lsnText(lsn);
-          if (records.length > 0 || lsn > confirmed) positions.update(LOG, { lsn: text, count });
+          if (records.length > 0 || lsn > confirmed)
+            positions.update(WAL_POSITION_KEY, { lsn: text, count });
           if (inspector.needsRestart) return yield* this.#commit(records);
           yield {
             records,
@@ -237,7 +240,7 @@ export class Capture {
   }
 
   /** Sets the connection's timeouts, and the name by which the next worker finds and terminates it. */
-  async #configure(connection: Session): Promise<void> {
+  async #configure(connection: PostgresSession): Promise<void> {
     const { slot, timeout } = this.#options;
     await connection.query(
       `SET application_name = '${slot}'; SET wal_sender_timeout = ${timeout}; SET idle_in_transaction_session_timeout = 0`,
@@ -247,11 +250,11 @@ export class Capture {
   /** Throws if a table has left the publication, because it would otherwise just seem to have no changes. */
   async #requirePublished(): Promise<void> {
     const { slot } = this.#options;
-    const entries = await entriesOf(this.#deps.session, slot);
+    const entries = await publicationEntries(this.#deps.session, slot);
     for (const [name, { entry }] of this.#deps.positions.all)
       if (entry !== entries?.get(name))
         throw new FatalError(
-          `the table ${name} was dropped, renamed or taken out of the publication ${slot}, so its changes may be lost. To go on without it, remove it from the settings. ${BEGIN_ANEW}`,
+          `the table ${name} was dropped, renamed or taken out of the publication ${slot}, so its changes may be lost. To go on without it, remove it from the settings. ${RESET_ADVICE}`,
         );
   }
 
@@ -262,10 +265,10 @@ export class Capture {
     const scattered = new Set<Table>();
     for (const table of tables) {
       if (table === outbox || positions.get(table.sql).isPartitionedByValue) continue;
-      if (normalFormsOf(table).size === 0) continue;
-      if ((await topics?.partitionCount(topicOf(pipeline, table))) === 1) continue;
+      if (keyNormalizersOf(table).size === 0) continue;
+      if ((await topics?.partitionCount(tableTopicName(pipeline, table))) === 1) continue;
       logger.warn(
-        `equal keys with different spellings may go to different partitions, until a new copy. ${BEGIN_ANEW}`,
+        `equal keys with different spellings may go to different partitions, until a new copy. ${RESET_ADVICE}`,
         { table: table.sql },
       );
       scattered.add(table);

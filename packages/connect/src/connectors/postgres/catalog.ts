@@ -1,6 +1,6 @@
 /** What PostgreSQL's catalog says about tables and types. */
 import { FatalError } from '../../errors.ts';
-import type { Session } from './session.ts';
+import type { PostgresSession } from './session.ts';
 
 /** The type of a value. A domain is resolved to its base type. */
 export interface ValueType {
@@ -44,7 +44,7 @@ export interface Table {
 }
 
 /** SQL that resolves a type through its domains, and through one level of array to the element type. */
-export const typeOf = (oid: string): string => `LATERAL (
+export const resolveTypeSql = (oid: string): string => `LATERAL (
   WITH RECURSIVE steps(type, base, is_array, depth) AS (
     SELECT ${oid}, ${oid}, false, 0
     UNION ALL
@@ -68,7 +68,7 @@ const TABLE = `
             (typnamespace <> 'pg_catalog'::regnamespace AND typtype <> 'e' AND typname NOT IN ('citext', 'ltree'))
           FROM pg_type WHERE oid = "typeOid") AS "hasOpaqueEquality",
         atthasdef OR attidentity <> '' OR typdefault IS NOT NULL AS "hasDefault"
-      FROM pg_attribute JOIN pg_type t ON t.oid = atttypid, ${typeOf('atttypid')}
+      FROM pg_attribute JOIN pg_type t ON t.oid = atttypid, ${resolveTypeSql('atttypid')}
       WHERE attrelid = c.oid AND attnum > 0 AND attgenerated = '') a) AS columns,
     ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = c.oid AND attgenerated <> '') AS generated,
     keyed.*
@@ -82,7 +82,7 @@ const TABLE = `
   WHERE c.oid = to_regclass($1) AND relkind IN ('r', 'p')`;
 
 /** Spells a table's name in one way, so that `Orders`, `"orders"` and `public.orders` are equal. */
-export const plainName = (name: string): string =>
+export const normalizeTableName = (name: string): string =>
   name
     .replace(/"(?:[^"]|"")*"|[^"]+/g, (part) =>
       part.startsWith('"') ? part.replace(/^"([a-z_][a-z\d_]*)"$/, '$1') : part.toLowerCase(),
@@ -90,7 +90,7 @@ export const plainName = (name: string): string =>
     .replace(/^public\./, '');
 
 /** Returns an id that the database shares with its standbys, but not with a restored dump. */
-export async function databaseId(session: Session): Promise<string> {
+export async function databaseId(session: PostgresSession): Promise<string> {
   const { oid, mayAsk } = await session.one<{ oid: number; mayAsk: boolean }>(
     `SELECT oid, has_function_privilege('pg_control_system()', 'EXECUTE') AS "mayAsk"
      FROM pg_database WHERE datname = current_database()`,
@@ -102,7 +102,7 @@ export async function databaseId(session: Session): Promise<string> {
 }
 
 /** Reads a table's columns and key from the catalog. `name` is written as in SQL. */
-export async function describeTable(session: Session, name: string): Promise<Table> {
+export async function describeTable(session: PostgresSession, name: string): Promise<Table> {
   const [table] = await session.query<Table>(TABLE, name);
   if (table !== undefined) return table;
   throw new FatalError(
@@ -111,17 +111,17 @@ export async function describeTable(session: Session, name: string): Promise<Tab
 }
 
 export const describeColumns = (
-  session: Session,
+  session: PostgresSession,
   columns: readonly { readonly name: string; readonly typeOid: number }[],
 ): Promise<(ValueType & { name: string })[]> =>
   session.query(
-    `SELECT name, resolved.* FROM unnest($1::text[], $2::oid[]) WITH ORDINALITY given(name, id, n), ${typeOf('id')} ORDER BY n`,
+    `SELECT name, resolved.* FROM unnest($1::text[], $2::oid[]) WITH ORDINALITY given(name, id, n), ${resolveTypeSql('id')} ORDER BY n`,
     columns.map(({ name }) => name),
     columns.map(({ typeOid }) => typeOid),
   );
 
-export async function requireRights(
-  session: Session,
+export async function requirePrivileges(
+  session: PostgresSession,
   table: string,
   rights: readonly string[],
 ): Promise<void> {

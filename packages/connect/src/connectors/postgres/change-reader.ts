@@ -13,25 +13,25 @@ import { describeColumns } from './catalog.ts';
 import type { Table } from './catalog.ts';
 import { BATCH_RECORDS } from './copy.ts';
 import { DeferredRows } from './deferred-rows.ts';
-import type { Format, Layout } from './envelope.ts';
-import { normalFormsOf } from './equal-keys.ts';
-import type { Inspector } from './inspector.ts';
-import { fillLargeValues } from './large-values.ts';
+import type { ChangeFormatter, TableLayout } from './envelope.ts';
+import { keyNormalizersOf } from './equal-keys.ts';
+import type { DdlMonitor } from './inspector.ts';
+import { fillToastValues } from './large-values.ts';
 import { outboxMessage } from './outbox.ts';
 import { parseLsn } from './pgoutput.ts';
-import type { Message, Relation, RowChange, Tuple } from './pgoutput.ts';
-import { LOG, NO_LSN } from './positions.ts';
-import type { Positions } from './positions.ts';
-import type { Selection } from './selection.ts';
-import type { Session } from './session.ts';
+import type { PgoutputMessage, Relation, RowChange, Tuple } from './pgoutput.ts';
+import { WAL_POSITION_KEY, NO_LSN } from './positions.ts';
+import type { PositionTracker } from './positions.ts';
+import type { TableSelection } from './selection.ts';
+import type { PostgresSession } from './session.ts';
 
 const POLL_MS = 20;
 const POLLS_MAX = 250;
 
 interface ReaderDeps {
-  readonly session: Session;
-  readonly positions: Positions;
-  readonly inspector: Inspector;
+  readonly session: PostgresSession;
+  readonly positions: PositionTracker;
+  readonly inspector: DdlMonitor;
   /** The tables in which equal keys with different texts, such as 1.0 and 1.00, may go to different partitions. */
   readonly scattered: ReadonlySet<Table>;
 }
@@ -39,38 +39,38 @@ interface ReaderDeps {
 interface Known {
   readonly table: Table;
   readonly relation: Relation;
-  readonly layout: Layout;
+  readonly layout: TableLayout;
   readonly keyPlaces: readonly number[];
-  readonly format: Format;
+  readonly format: ChangeFormatter;
   /** Transactions that commit before this LSN are already in the table's initial copy. */
   readonly since: bigint;
   readonly deferred: DeferredRows | undefined;
 }
 
-export class ChangeReader {
+export class WalChangeReader {
   lsn: bigint;
   count: number;
-  readonly #selection: Selection;
+  readonly #selection: TableSelection;
   readonly #deps: ReaderDeps;
   readonly #relations = new Map<number, Known>();
   /** The tables whose new rows we buffer until the commit, because a DEFERRABLE key allows duplicates until then. */
-  readonly #holding = new Set<Known>();
+  readonly #deferringTables = new Set<Known>();
   readonly #records: SourceRecord[] = [];
   #transaction: { readonly atMs: number; readonly xid: number } | undefined;
   #seen = 0;
   /** The latest Relation message since the last change. It tells which table partition the next row belongs to. */
-  #described: Relation | undefined;
+  #lastRelation: Relation | undefined;
   #visibleXid: number | undefined;
 
-  constructor(selection: Selection, deps: ReaderDeps) {
+  constructor(selection: TableSelection, deps: ReaderDeps) {
     this.#selection = selection;
     this.#deps = deps;
-    const { lsn, count = 0 } = deps.positions.get(LOG);
+    const { lsn, count = 0 } = deps.positions.get(WAL_POSITION_KEY);
     [this.lsn, this.count] = [parseLsn(lsn), count];
   }
 
   /** Converts the messages to batches of records, advancing the resume position. The last batch may be empty. */
-  async *read(messages: readonly Message[]): AsyncIterable<SourceRecord[]> {
+  async *read(messages: readonly PgoutputMessage[]): AsyncIterable<SourceRecord[]> {
     const records = this.#records;
     for (const message of messages) {
       switch (message.kind) {
@@ -80,7 +80,7 @@ export class ChangeReader {
           this.#seen = 0;
           break;
         case 'commit':
-          if (this.#holding.size > 0) yield* this.#release();
+          if (this.#deferringTables.size > 0) yield* this.#release();
           this.#transaction = undefined;
           this.#advance(message.endLsn);
           break;
@@ -88,20 +88,24 @@ export class ChangeReader {
           if (this.#transaction === undefined) this.#advance(message.endLsn);
           break;
         case 'relation':
-          await this.#learn(message);
+          await this.#onRelation(message);
           break;
         case 'row': {
-          const [isNew, known] = [this.#countChange(), this.#knownOf(message.oid)];
-          if (known && this.#described !== undefined && this.#described.oid !== message.oid)
+          const [isNew, known] = [this.#countChange(), this.#tableByOid(message.oid)];
+          if (known && this.#lastRelation !== undefined && this.#lastRelation.oid !== message.oid)
             await this.#deps.inspector.requirePartition(
               known.table,
               known.relation,
-              this.#described,
+              this.#lastRelation,
             );
-          this.#described = undefined;
+          this.#lastRelation = undefined;
           if (known === undefined) break;
           const isWhole = !message.after?.includes(undefined);
-          this.#pass(known, isWhole ? message : await this.#complete(known, message), isNew);
+          this.#emitOrBuffer(
+            known,
+            isWhole ? message : await this.#fillToastValues(known, message),
+            isNew,
+          );
           break;
         }
         case 'truncate':
@@ -132,7 +136,7 @@ export class ChangeReader {
   }
 
   /** Looks up a table by oid. Undefined if we do not capture it, or its initial copy covers the current change. */
-  #knownOf(oid: number): Known | undefined {
+  #tableByOid(oid: number): Known | undefined {
     const known = this.#relations.get(oid);
     return known && this.lsn >= known.since && !this.#deps.positions.get(known.table.sql).isStale
       ? known
@@ -140,22 +144,27 @@ export class ChangeReader {
   }
 
   async #truncate({ oids, lsn }: { oids: number[]; lsn: bigint }, isNew: boolean): Promise<void> {
-    this.#described = undefined;
+    this.#lastRelation = undefined;
     for (const oid of oids) {
-      const known = this.#knownOf(oid);
+      const known = this.#tableByOid(oid);
       if (known === undefined) continue;
-      await this.#deps.inspector.truncated(known.table, this.#origin().xid);
-      this.#pass(known, { kind: 'row', op: 't', oid, lsn, before: null, after: null }, isNew);
+      await this.#deps.inspector.onTruncate(known.table, this.#origin().xid);
+      this.#emitOrBuffer(
+        known,
+        { kind: 'row', op: 't', oid, lsn, before: null, after: null },
+        isNew,
+      );
     }
   }
 
   /** Emits a row change, or buffers it until the commit. `isNew` is false for a change resent after a restart. */
-  #pass(known: Known, change: RowChange, isNew: boolean): void {
+  #emitOrBuffer(known: Known, change: RowChange, isNew: boolean): void {
     const { table, deferred } = known;
     const cause = isNew && change.before !== null && this.#hazardOf(known, change);
-    if (cause) this.#deps.inspector.react(table, { effect: 'wrong', cause });
-    if (deferred) this.#holding.add(known);
-    for (const passed of deferred?.pass(change) ?? [change]) if (isNew) this.#write(known, passed);
+    if (cause) this.#deps.inspector.handleIncompatibleDdl(table, { effect: 'wrong', cause });
+    if (deferred) this.#deferringTables.add(known);
+    for (const passed of deferred?.emitOrHold(change) ?? [change])
+      if (isNew) this.#write(known, passed);
   }
 
   #hazardOf(
@@ -169,7 +178,7 @@ export class ChangeReader {
     if (table !== this.#selection.outbox && keyPlaces.some((at) => before?.[at] === null))
       return 'a partition has logged an old row without its key, and needs REPLICA IDENTITY FULL';
     if (!before || !after || !this.#deps.scattered.has(table)) return undefined;
-    const forms = normalFormsOf(table);
+    const forms = keyNormalizersOf(table);
     const normal = (row: Tuple, at: number): unknown =>
       forms.get(layout.columns[at]?.name ?? '')?.(row[at] ?? '') ?? row[at];
     const changed = keyPlaces.filter((at) => before[at] !== after[at]);
@@ -179,12 +188,12 @@ export class ChangeReader {
   }
 
   *#release(): Iterable<SourceRecord[]> {
-    for (const known of this.#holding)
+    for (const known of this.#deferringTables)
       for (const change of known.deferred?.release() ?? []) {
         if (this.#countChange()) this.#write(known, change);
         if (this.#records.length >= BATCH_RECORDS) yield this.#records.splice(0);
       }
-    this.#holding.clear();
+    this.#deferringTables.clear();
   }
 
   /**
@@ -197,11 +206,11 @@ export class ChangeReader {
   }
 
   /** Handles a Relation message, which precedes a table's first change and follows each alteration. */
-  async #learn(relation: Relation): Promise<void> {
+  async #onRelation(relation: Relation): Promise<void> {
     const { oid, isFull, columns } = relation;
     const { session, positions, inspector } = this.#deps;
     const { tables, outbox, formatOf } = this.#selection;
-    this.#described = relation;
+    this.#lastRelation = relation;
     const table = tables.find((each) => each.oid === oid);
     if (table === undefined) return;
     if (table !== outbox && !inspector.hasSeen(this.#origin().xid)) {
@@ -224,7 +233,7 @@ export class ChangeReader {
         : (names[table.columns.findIndex((each) => each.name === name)] ?? []);
     const key = isFull ? table.key.flatMap(nameThen) : names.filter((_, at) => columns[at]?.isKey);
     const layout = { ...table, key, columns: await describeColumns(session, columns) };
-    await inspector.described(table, layout, this.#origin().xid);
+    await inspector.onRelation(table, layout, this.#origin().xid);
     const keyPlaces = key.map((name) => names.indexOf(name));
     const isDeferred = table.hasDeferrableKey && isFull && table !== outbox;
     this.#relations.set(oid, {
@@ -242,7 +251,10 @@ export class ChangeReader {
    * Fills in the large (TOAST) values that PostgreSQL omits from an update if they are unchanged.
    * Takes them from the old row, or queries the table if consumers may never have received them.
    */
-  async #complete({ table, layout, keyPlaces }: Known, change: RowChange): Promise<RowChange> {
+  async #fillToastValues(
+    { table, layout, keyPlaces }: Known,
+    change: RowChange,
+  ): Promise<RowChange> {
     const { session, positions, inspector } = this.#deps;
     const [{ before }, after] = [change, defined(change.after ?? undefined, 'a new row')];
     for (const [at, text] of before?.entries() ?? [])
@@ -253,7 +265,7 @@ export class ChangeReader {
       this.lsn < parseLsn(positions.get(table.sql).unknownRowsUntil ?? NO_LSN);
     if (!mayBeUnknown || !after.includes(undefined) || keyPlaces.length === 0) return change;
     await this.#untilVisible();
-    if (await fillLargeValues(session, layout, after)) return change;
+    if (await fillToastValues(session, layout, after)) return change;
     // The row has since been deleted, so we cannot fetch its large values, and sinks will not store
     // it. Its later updates in the WAL therefore must not assume that sinks have the row.
     await inspector.expectUnknownRows(table);

@@ -5,9 +5,9 @@
 import type { Verification } from '../../connector.ts';
 import type { Column, Table } from './catalog.ts';
 import { keyColumns } from './edits.ts';
-import type { Edit } from './edits.ts';
-import { quoted } from './session.ts';
-import type { Session } from './session.ts';
+import type { RowEdit } from './edits.ts';
+import { quoteIdentifier } from './session.ts';
+import type { PostgresSession } from './session.ts';
 
 /** One statement compares the whole table, so it gets this multiple of the timeout. */
 export const COMPARE_TIMEOUTS = 20;
@@ -23,10 +23,10 @@ interface Finding {
 }
 
 /** Reports how the table differs from the result of the edits. Returns the columns that no edit sets. */
-export async function compare(
-  session: Session,
+export async function compareTable(
+  session: PostgresSession,
   table: Table,
-  batches: AsyncIterable<readonly Edit[]>,
+  batches: AsyncIterable<readonly RowEdit[]>,
   verification: Verification,
 ): Promise<Column[]> {
   await session.query(
@@ -82,7 +82,7 @@ const expectedSql = (columns: readonly Column[]): string =>
   `ROW(${columns.map(valueSql).join()})::text`;
 
 const actualSql = (columns: readonly Column[]): string =>
-  `ROW(${columns.map(({ name }) => `t.${quoted(name)}`).join()})::text`;
+  `ROW(${columns.map(({ name }) => `t.${quoteIdentifier(name)}`).join()})::text`;
 
 /** SQL that works out each key's expected row from its upserts and deletes, and compares it with the actual row. */
 function byKeySql({ columns, from }: Table, key: readonly Column[]): string {

@@ -3,11 +3,11 @@ import { RefusedError } from '../../errors.ts';
 import { ConflictError } from '../../table-sink.ts';
 import type { ApplyOptions } from '../../table-sink.ts';
 import type { Table } from './catalog.ts';
-import { byKeys, identify, queryByKeys, upsertAll, upsertStatements } from './edits.ts';
-import type { Edit, UpsertOptions } from './edits.ts';
-import { classified, tryEach } from './refusals.ts';
-import { quoted, stateOf } from './session.ts';
-import type { Session } from './session.ts';
+import { statementByKeys, numberByKey, queryByKeys, upsertAll, upsertStatements } from './edits.ts';
+import type { RowEdit, UpsertOptions } from './edits.ts';
+import { asRefusalIfBadRecord, tryEachAtomically } from './refusals.ts';
+import { quoteIdentifier, sqlStateOf } from './session.ts';
+import type { PostgresSession } from './session.ts';
 
 /** The most rows to try one by one within a single SQL statement, so that it stays well below the timeout. */
 export const CHUNK_KEYS = 1_000;
@@ -15,7 +15,7 @@ export const CHUNK_KEYS = 1_000;
 const PASSES_MAX = 3;
 
 /** The upserts and deletes for one row, in order. */
-type Group = readonly Edit[];
+type Group = readonly RowEdit[];
 
 interface ForeignKey {
   readonly name: string;
@@ -32,8 +32,8 @@ interface ForeignKey {
  * Writes groups of edits, where each group has the upserts and deletes of one row. Returns an error
  * for each group that PostgreSQL rejects, by index. If there are any, the caller must roll back.
  */
-export async function applyGroups(
-  session: Session,
+export async function applyEditGroups(
+  session: PostgresSession,
   table: Table,
   given: readonly Group[],
   { vacate, endMs = Infinity }: ApplyOptions,
@@ -79,18 +79,18 @@ export async function applyGroups(
 
 /** Writes each row's edits separately. Returns, for each row, PostgreSQL's error or undefined for success. */
 async function writeEach(
-  session: Session,
+  session: PostgresSession,
   table: Table,
   groups: readonly Group[],
   options: UpsertOptions,
 ): Promise<unknown[]> {
   let errors: unknown[] = [];
   const error = await attempt(session, async () => {
-    const ids = await identify(session, table, groups.flat());
+    const ids = await numberByKey(session, table, groups.flat());
     const statements = groups.map((edits) =>
       upsertStatements(table, edits, ids.splice(0, edits.length), options),
     );
-    errors = await tryEach(session, table, statements);
+    errors = await tryEachAtomically(session, table, statements);
   });
   if (error === undefined) return errors;
   // A single bad value, such as a string with a NUL, can fail the whole query. Bisect to find it.
@@ -108,11 +108,11 @@ async function writeEach(
  * may be about to reassign them. If the source did delete them, they have their own delete events.
  */
 export async function cascadeChecks(
-  session: Session,
+  session: PostgresSession,
   table: Table,
-  edits: readonly Edit[],
+  edits: readonly RowEdit[],
 ): Promise<UpsertOptions['beforeDeleting']> {
-  const isChecked = (edit: Edit): boolean => edit.isDeletion && edit.isCaptured === true;
+  const isChecked = (edit: RowEdit): boolean => edit.isDeletion && edit.isCaptured === true;
   const all = edits.some(isChecked) ? await foreignKeysTo(session, table) : [];
   const keys = all.filter((key) => key.isOwn && key.cascades);
   return (deletions) => {
@@ -126,13 +126,16 @@ export async function cascadeChecks(
         `SELECT child.tableoid, child.ctid FROM given, ${table.from} t, ${table.from} child WHERE ${match} AND (${columns}) = (${referenced})
          EXCEPT SELECT t.tableoid, t.ctid FROM given, ${table.from} t WHERE ${match} LIMIT 1`;
       const conflict = `other rows still refer to it through the foreign key ${name}`;
-      return [byKeys(table, captured, lock), { ...byKeys(table, captured, search), conflict }];
+      return [
+        statementByKeys(table, captured, lock),
+        { ...statementByKeys(table, captured, search), conflict },
+      ];
     });
   };
 }
 
 /** Empties the table without CASCADE, which could delete other tables' rows that the source inserted afterwards. */
-export async function emptyTable(session: Session, table: Table): Promise<void> {
+export async function emptyTable(session: PostgresSession, table: Table): Promise<void> {
   const keys = (await foreignKeysTo(session, table)).filter(({ isOwn }) => !isOwn);
   if (keys.length > 0) await session.query(`LOCK ${table.from} IN EXCLUSIVE MODE`);
   for (const { name, child, columns } of keys) {
@@ -154,10 +157,14 @@ export async function emptyTable(session: Session, table: Table): Promise<void> 
  * Returns each row's edits with an insert of the old row in front, which restores its other
  * columns.
  */
-async function takeOut(session: Session, table: Table, groups: readonly Group[]): Promise<Group[]> {
-  const texts = table.columns.map(({ name }) => `t.${quoted(name)}::text`).join();
+async function takeOut(
+  session: PostgresSession,
+  table: Table,
+  groups: readonly Group[],
+): Promise<Group[]> {
+  const texts = table.columns.map(({ name }) => `t.${quoteIdentifier(name)}::text`).join();
   const edits = groups.flat();
-  const rows = await queryByKeys<{ n: number; texts: Edit['texts'] }>(
+  const rows = await queryByKeys<{ n: number; texts: RowEdit['texts'] }>(
     session,
     table,
     edits,
@@ -174,7 +181,7 @@ async function takeOut(session: Session, table: Table, groups: readonly Group[])
  * reinserted.
  */
 async function setPlaceholders(
-  session: Session,
+  session: PostgresSession,
   table: Table,
   groups: readonly Group[],
 ): Promise<void> {
@@ -187,7 +194,7 @@ async function setPlaceholders(
   for (const [at, { name, attnum, type }] of table.columns.entries()) {
     if (table.key.includes(name) || !unique.some((each) => each.attnum === attnum)) continue;
     const edits = groups.flat().filter((edit) => edit.isDeletion || edit.texts[at] !== undefined);
-    const column = quoted(name);
+    const column = quoteIdentifier(name);
     const [random, highest] = ['md5(random()::text)', `(SELECT max(${column}) FROM ${table.from})`];
     // Use the first placeholder that fits the column's type and constraints.
     for (const value of [
@@ -208,7 +215,7 @@ async function setPlaceholders(
 
 /** Runs `work` in a savepoint. On bad data or an `expected` SQLSTATE, rolls back to it and returns the error. */
 async function attempt(
-  session: Session,
+  session: PostgresSession,
   work: () => Promise<unknown>,
   expected?: RegExp,
 ): Promise<unknown> {
@@ -218,14 +225,14 @@ async function attempt(
     await session.query('RELEASE attempt');
     return undefined;
   } catch (cause) {
-    const error = classified(cause);
-    if (!(error instanceof RefusedError) && !expected?.test(stateOf(error))) throw error;
+    const error = asRefusalIfBadRecord(cause);
+    if (!(error instanceof RefusedError) && !expected?.test(sqlStateOf(error))) throw error;
     await session.query('ROLLBACK TO attempt; RELEASE attempt');
     return error;
   }
 }
 
-function foreignKeysTo(session: Session, { oid }: Table): Promise<ForeignKey[]> {
+function foreignKeysTo(session: PostgresSession, { oid }: Table): Promise<ForeignKey[]> {
   const list = (alias: string, table: string, numbers: string): string =>
     `(SELECT string_agg(format('${alias}.%I', attname), ',' ORDER BY array_position(${numbers}, attnum))
       FROM pg_attribute WHERE attrelid = ${table} AND attnum = ANY (${numbers}))`;

@@ -2,10 +2,10 @@
 import type { Buffer } from 'node:buffer';
 import type { SourceRecord } from '../../connector.ts';
 import type { Table } from './catalog.ts';
-import type { Format } from './envelope.ts';
+import type { ChangeFormatter } from './envelope.ts';
 import type { Tuple } from './pgoutput.ts';
-import { literal, quoted } from './session.ts';
-import type { Session } from './session.ts';
+import { quoteLiteral, quoteIdentifier } from './session.ts';
+import type { PostgresSession } from './session.ts';
 
 /** Rows per batch. It is small, because nothing is committed until the user's transform has run on a whole batch. */
 export const BATCH_RECORDS = 250;
@@ -20,9 +20,9 @@ interface CopyOptions {
 }
 
 export async function* copyTable(
-  session: Session,
+  session: PostgresSession,
   table: Table,
-  format: Format,
+  format: ChangeFormatter,
   { lsn = 0n, limit, after: start }: CopyOptions,
 ): AsyncIterable<{ records: SourceRecord[]; lastKey: string[] }> {
   const { columns, keyOrder } = table;
@@ -39,21 +39,21 @@ export async function* copyTable(
 }
 
 export function readTuples(
-  session: Session,
+  session: PostgresSession,
   { columns, from }: Table,
   clauses: string,
 ): AsyncIterable<Tuple[]> {
-  const names = columns.map(({ name }) => quoted(name)).join();
+  const names = columns.map(({ name }) => quoteIdentifier(name)).join();
   return session.stream(`COPY (SELECT ${names} FROM ${from} ${clauses}) TO STDOUT`, tupleOf);
 }
 
 /** Returns the WHERE and ORDER BY clauses that read the table in key order, starting after the key `after`. */
 async function prepareOrder(
-  session: Session,
+  session: PostgresSession,
   { oid, columns, keyOrder }: Table,
   after: readonly string[],
 ): Promise<string> {
-  const key = keyOrder.map(quoted).join();
+  const key = keyOrder.map(quoteIdentifier).join();
   // Force an index scan, because sorting a large table would return no row within the timeout.
   await session.query('SET LOCAL enable_sort = off');
   if (after.length === 0) return `ORDER BY ${key}`;
@@ -65,13 +65,16 @@ async function prepareOrder(
     WHERE indrelid = ${oid} AND indisunique AND opcnamespace <> 'pg_catalog'::regnamespace`);
   const values = after.map((text, at) => {
     const type = columns.find(({ name }) => name === keyOrder[at])?.baseType;
-    return `${literal(text)}::${type}`;
+    return `${quoteLiteral(text)}::${type}`;
   });
   return `WHERE (${key}) > (${values.join()}) ORDER BY ${key}`;
 }
 
 /** Locks a table for its copy. Throws if it was rewritten after the snapshot, in which it would look empty. */
-export async function holdTable(snapshot: Session, { oid, from, sql }: Table): Promise<void> {
+export async function lockTableForCopy(
+  snapshot: PostgresSession,
+  { oid, from, sql }: Table,
+): Promise<void> {
   await snapshot.query(`LOCK ${from} IN ACCESS SHARE MODE`);
   const rewritten =
     await snapshot.query(`SELECT FROM pg_class WHERE relfilenode <> pg_relation_filenode(oid)
@@ -80,7 +83,10 @@ export async function holdTable(snapshot: Session, { oid, from, sql }: Table): P
 }
 
 /** Estimates the tables' total row count. Small tables are counted, as the query planner can be far off for them. */
-export async function estimateRows(session: Session, tables: readonly Table[]): Promise<number> {
+export async function estimateRows(
+  session: PostgresSession,
+  tables: readonly Table[],
+): Promise<number> {
   type Explained = { 'QUERY PLAN': [{ Plan: { 'Plan Rows': number } }] };
   let rows = 0;
   for (const { from } of tables) {

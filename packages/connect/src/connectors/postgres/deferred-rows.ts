@@ -21,7 +21,7 @@ export class DeferredRows {
   }
 
   /** Takes a change, and returns what can be emitted now. A row with a new key is buffered until `release`. */
-  pass(change: RowChange): RowChange[] {
+  emitOrHold(change: RowChange): RowChange[] {
     const { op, before, after } = change;
     if (op === 't') return [...this.release(), change];
     const isKnown = before !== null && !this.#remove(before);

@@ -1,8 +1,8 @@
 /** The table for records that violated a constraint and await a retry. It is created when first needed. */
 import { RefusedError } from '../../errors.ts';
 import type { StoredRecord } from '../../table-sink.ts';
-import { STATE, stateOf } from './session.ts';
-import type { Session } from './session.ts';
+import { SQLSTATE, sqlStateOf } from './session.ts';
+import type { PostgresSession } from './session.ts';
 
 const COLUMNS =
   'pipeline text, topic_id text, id uuid, record bytea NOT NULL, PRIMARY KEY (pipeline, topic_id, id)';
@@ -20,7 +20,7 @@ export class DeferredTable {
   }
 
   /** Creates the table if it is missing. Call it outside a transaction. */
-  async prepare(session: Session): Promise<void> {
+  async prepare(session: PostgresSession): Promise<void> {
     if (await this.#isUsable(session)) return;
     const { role } = await session.one<{ role: string }>(
       'SELECT quote_ident(current_user) AS role',
@@ -29,7 +29,7 @@ export class DeferredTable {
     await session
       .query(`SELECT pg_advisory_xact_lock(hashtext('relevo_offsets')); ${create}`)
       .catch((error: unknown) => {
-        if (stateOf(error) !== STATE.insufficientPrivilege) throw error;
+        if (sqlStateOf(error) !== SQLSTATE.insufficientPrivilege) throw error;
       });
     if (await this.#isUsable(session)) return;
     throw new RefusedError(
@@ -37,13 +37,13 @@ export class DeferredTable {
     );
   }
 
-  async ids(session: Session): Promise<string[]> {
+  async ids(session: PostgresSession): Promise<string[]> {
     if (!(await this.#isUsable(session))) return [];
     const rows = await session.query<{ id: string }>(`SELECT id ${this.#own}`, ...this.#scope);
     return rows.map(({ id }) => id);
   }
 
-  read(session: Session, ids: readonly string[]): Promise<StoredRecord[]> {
+  read(session: PostgresSession, ids: readonly string[]): Promise<StoredRecord[]> {
     return session.query(
       `SELECT id, record AS bytes ${this.#own} AND id = ANY ($3)`,
       ...this.#scope,
@@ -51,7 +51,7 @@ export class DeferredTable {
     );
   }
 
-  async add(session: Session, records: readonly StoredRecord[]): Promise<void> {
+  async add(session: PostgresSession, records: readonly StoredRecord[]): Promise<void> {
     await session.query(
       `INSERT INTO ${this.#table} SELECT $1, $2, * FROM unnest($3::uuid[], $4::bytea[])`,
       ...this.#scope,
@@ -61,16 +61,16 @@ export class DeferredTable {
   }
 
   /** Deletes the deferred records with these ids, and returns whether all of them still existed. */
-  async remove(session: Session, ids: readonly string[]): Promise<boolean> {
+  async remove(session: PostgresSession, ids: readonly string[]): Promise<boolean> {
     const sql = `DELETE ${this.#own} AND id = ANY ($3) RETURNING 1`;
     return (await session.query(sql, ...this.#scope, ids)).length === ids.length;
   }
 
-  async clear(session: Session): Promise<void> {
+  async clear(session: PostgresSession): Promise<void> {
     if (await this.#isUsable(session)) await session.query(`DELETE ${this.#own}`, ...this.#scope);
   }
 
-  async #isUsable(session: Session): Promise<boolean> {
+  async #isUsable(session: PostgresSession): Promise<boolean> {
     const rights = await session.query(
       `SELECT FROM unnest('{SELECT,INSERT,DELETE}'::text[]) name WHERE has_table_privilege(to_regclass($1), name)`,
       this.#table,

@@ -2,11 +2,11 @@
 import { RefusedError } from '../../errors.ts';
 import { ConflictError } from '../../table-sink.ts';
 import type { Column, Table } from './catalog.ts';
-import { quoted } from './session.ts';
-import type { Session } from './session.ts';
-import { inputOf } from './types.ts';
+import { quoteIdentifier } from './session.ts';
+import type { PostgresSession } from './session.ts';
+import { toPostgresText } from './types.ts';
 
-export interface Edit {
+export interface RowEdit {
   readonly isDeletion: boolean;
   /** Whether the edit comes from a change event of a source database. */
   readonly isCaptured?: boolean;
@@ -24,20 +24,23 @@ export interface Edit {
 export interface Statement {
   readonly sql: string;
   readonly columns: readonly Column[];
-  readonly edits: readonly Edit[];
+  readonly edits: readonly RowEdit[];
   /** Set if the statement is a check: if it returns any row, a ConflictError with this message is thrown. */
   readonly conflict?: string;
 }
 
-export const textsOf = ({ columns }: Table, fields: Record<string, unknown>): Edit['texts'] =>
+export const columnTextsOf = (
+  { columns }: Table,
+  fields: Record<string, unknown>,
+): RowEdit['texts'] =>
   columns.map((column) =>
-    Object.hasOwn(fields, column.name) ? inputOf(fields[column.name], column) : undefined,
+    Object.hasOwn(fields, column.name) ? toPostgresText(fields[column.name], column) : undefined,
   );
 
 export async function insertAll(
-  session: Session,
+  session: PostgresSession,
   table: Table,
-  edits: readonly Edit[],
+  edits: readonly RowEdit[],
 ): Promise<void> {
   let start = 0;
   for (const [at, { isDeletion }] of edits.entries()) {
@@ -49,28 +52,28 @@ export async function insertAll(
 }
 
 /** Returns a number for each edit, the same for equal keys. PostgreSQL compares them, as their texts may differ. */
-export async function identify(
-  session: Session,
+export async function numberByKey(
+  session: PostgresSession,
   table: Table,
-  edits: readonly Edit[],
+  edits: readonly RowEdit[],
 ): Promise<number[]> {
   const key = keyColumns(table);
   // The UNION with an empty SELECT from the table makes the keys compare by the table's collations.
   const { ids } = await session.one<{ ids: number[] | null }>(
-    `${givenSql(key)} SELECT json_agg(id ORDER BY n) AS ids
+    `${inputRowsSql(key)} SELECT json_agg(id ORDER BY n) AS ids
      FROM (SELECT n, rank() OVER (ORDER BY ${key.map((_, at) => `k${at}`).join()}) AS id FROM (
        SELECT n, ${list(key, (_, given) => given)} FROM given
        UNION ALL SELECT 0, ${list(key, (name) => name)} FROM ${table.from} WHERE false
      ) keys(n, ${key.map((_, at) => `k${at}`).join()})) ranked`,
-    ...arraysOf(table, key, edits),
+    ...columnArraysOf(table, key, edits),
   );
   return ids ?? [];
 }
 
 /** Builds a statement for the table rows that have the edits' keys. `sqlOf` receives the WHERE condition. */
-export function byKeys(
+export function statementByKeys(
   table: Table,
-  edits: readonly Edit[],
+  edits: readonly RowEdit[],
   sqlOf: (match: string) => string,
 ): Statement {
   const columns = keyColumns(table);
@@ -78,25 +81,25 @@ export function byKeys(
 }
 
 export const queryByKeys = <Row extends object>(
-  session: Session,
+  session: PostgresSession,
   table: Table,
-  edits: readonly Edit[],
+  edits: readonly RowEdit[],
   sqlOf: (match: string) => string,
-): Promise<Row[]> => query(session, table, byKeys(table, edits, sqlOf));
+): Promise<Row[]> => query(session, table, statementByKeys(table, edits, sqlOf));
 
 export interface UpsertOptions {
   /** Whether to turn a delete and reinsert of one key into an update, so that foreign keys to the row stay valid. */
   readonly replaceInPlace?: boolean;
-  readonly beforeDeleting: (deletions: readonly Edit[]) => Statement[];
+  readonly beforeDeleting: (deletions: readonly RowEdit[]) => Statement[];
 }
 
 export async function upsertAll(
-  session: Session,
+  session: PostgresSession,
   table: Table,
-  edits: readonly Edit[],
+  edits: readonly RowEdit[],
   options: UpsertOptions,
 ): Promise<void> {
-  const ids = await identify(session, table, edits);
+  const ids = await numberByKey(session, table, edits);
   await run(session, table, upsertStatements(table, edits, ids, options));
 }
 
@@ -106,12 +109,12 @@ export async function upsertAll(
  */
 export function upsertStatements(
   table: Table,
-  edits: readonly Edit[],
+  edits: readonly RowEdit[],
   ids: readonly number[],
   { replaceInPlace = false, beforeDeleting }: UpsertOptions,
 ): Statement[] {
-  const deletions = new Map<unknown, Edit>();
-  const rows = new Map<unknown, Edit>();
+  const deletions = new Map<unknown, RowEdit>();
+  const rows = new Map<unknown, RowEdit>();
   for (const [n, edit] of edits.entries()) {
     const earlier = rows.get(ids[n])?.texts;
     if (edit.isDeletion) {
@@ -128,7 +131,7 @@ export function upsertStatements(
           : edit,
       );
   }
-  const replacements: Edit[] = [];
+  const replacements: RowEdit[] = [];
   const canReplace = table.columns.every(
     ({ name, isFixed }) => !isFixed || table.key.includes(name),
   );
@@ -149,7 +152,11 @@ export function upsertStatements(
 }
 
 /** Throws if a value does not fit its type. */
-export const castAll = (session: Session, table: Table, edits: readonly Edit[]): Promise<void> =>
+export const checkCasts = (
+  session: PostgresSession,
+  table: Table,
+  edits: readonly RowEdit[],
+): Promise<void> =>
   run(
     session,
     table,
@@ -164,7 +171,7 @@ export const keyColumns = ({ columns, key }: Table): Column[] =>
   columns.filter(({ name }) => key.includes(name));
 
 async function run(
-  session: Session,
+  session: PostgresSession,
   table: Table,
   statements: readonly Statement[],
 ): Promise<void> {
@@ -176,15 +183,19 @@ async function run(
 }
 
 const query = <Row extends object>(
-  session: Session,
+  session: PostgresSession,
   table: Table,
   { sql, columns, edits }: Statement,
 ): Promise<Row[]> =>
-  session.query(`${givenSql(columns)} ${sql}`, ...arraysOf(table, columns, edits));
+  session.query(`${inputRowsSql(columns)} ${sql}`, ...columnArraysOf(table, columns, edits));
 
 /** Groups the edits by the columns that they set, and builds one statement for each group. */
-function statementsOf(table: Table, edits: Iterable<Edit>, sqlOf: typeof insertSql): Statement[] {
-  const groups = new Map<string, Edit[]>();
+function statementsOf(
+  table: Table,
+  edits: Iterable<RowEdit>,
+  sqlOf: typeof insertSql,
+): Statement[] {
+  const groups = new Map<string, RowEdit[]>();
   for (const edit of edits) {
     const shape = edit.texts.map((text) => (text === undefined ? '-' : '+')).join('');
     if (!groups.has(shape)) groups.set(shape, []);
@@ -198,21 +209,23 @@ function statementsOf(table: Table, edits: Iterable<Edit>, sqlOf: typeof insertS
   });
 }
 
-export const arraysOf = (
+export const columnArraysOf = (
   table: Table,
   columns: readonly Column[],
-  edits: readonly Edit[],
-): Edit['texts'][] =>
+  edits: readonly RowEdit[],
+): RowEdit['texts'][] =>
   columns
     .map((column) => table.columns.indexOf(column))
     .map((at) => edits.map(({ texts }) => texts[at]));
 
 const list = (columns: readonly Column[], item: (name: string, given: string) => string): string =>
   columns
-    .map(({ name, attnum, baseType }) => item(quoted(name), `given.c${attnum}::${baseType}`))
+    .map(({ name, attnum, baseType }) =>
+      item(quoteIdentifier(name), `given.c${attnum}::${baseType}`),
+    )
     .join();
 
-export const givenSql = (
+export const inputRowsSql = (
   columns: readonly Column[],
   arraySql: (at: number) => string = (at) => `$${at + 1}::text[]`,
 ): string =>

@@ -6,34 +6,34 @@ import type { RowChange, Tuple } from './pgoutput.ts';
 import { jsonWriter } from './types.ts';
 
 /** Where a change comes from: a transaction, or a table's initial copy. */
-export interface Origin {
+export interface ChangeOrigin {
   readonly atMs: number;
   /** The transaction's id, or `null` for a row of the initial copy. */
   readonly xid: number | null;
 }
 
 /** A table with the columns that it had at the time of a change. */
-export interface Layout extends Omit<Table, 'columns'> {
+export interface TableLayout extends Omit<Table, 'columns'> {
   readonly columns: readonly (ValueType & { readonly name: string })[];
 }
 
 /** Converts a row change to records, and appends them to `into`. */
-export type Format = (
+export type ChangeFormatter = (
   change: Omit<RowChange, 'kind' | 'oid'>,
-  origin: Origin,
+  origin: ChangeOrigin,
   into: SourceRecord[],
 ) => void;
 
-export const topicOf = (pipeline: string, { schema, name }: Layout): string =>
+export const tableTopicName = (pipeline: string, { schema, name }: TableLayout): string =>
   `${pipeline}.${schema}.${name}`.replace(/[^\w.-]/g, '_');
 
 /** Returns a function that turns a table's row changes into records in Debezium's format. */
 export function envelopeFormat(
   pipeline: string,
-  table: Layout,
+  table: TableLayout,
   normalForms?: ReadonlyMap<string, (text: string) => string>,
-): Format {
-  const topic = topicOf(pipeline, table);
+): ChangeFormatter {
+  const topic = tableTopicName(pipeline, table);
   const rowJson = objectWriter(
     table,
     table.columns.map(({ name }) => name),
@@ -55,7 +55,7 @@ export function envelopeFormat(
   };
   const source = JSON.stringify(names).slice(1, -1);
   const compactionKey = JSON.stringify({ __truncated: table.sql });
-  const format: Format = ({ lsn, op, before, after, isGone = false }, origin, into) => {
+  const format: ChangeFormatter = ({ lsn, op, before, after, isGone = false }, origin, into) => {
     const key = keyOf(after ?? before);
     if (op === 'u' && before !== null && keyOf(before) !== key) {
       format({ lsn, op: 'd', before, after: null }, origin, into);
@@ -74,7 +74,7 @@ export function envelopeFormat(
 }
 
 function objectWriter(
-  { columns }: Layout,
+  { columns }: TableLayout,
   names: readonly string[],
 ): (row: Tuple | null) => string | null {
   const fields = [...columns.entries()]

@@ -20,7 +20,7 @@ const NORMAL_FORMS = new Map<string, Normalize>([
 ]);
 
 /** Returns a normalizer for each key column whose equal values may have different texts, by column name. */
-export function normalFormsOf({ columns, key }: Table): Map<string, Normalize> {
+export function keyNormalizersOf({ columns, key }: Table): Map<string, Normalize> {
   return new Map(
     columns.flatMap((column) => {
       const normalize = key.includes(column.name) && normalFormOf(column);
@@ -30,7 +30,7 @@ export function normalFormsOf({ columns, key }: Table): Map<string, Normalize> {
 }
 
 export const usesOnePartition = (table: Table): boolean =>
-  table.key.length > 0 && table.key.every((name) => normalFormsOf(table).get(name) === constant);
+  table.key.length > 0 && table.key.every((name) => keyNormalizersOf(table).get(name) === constant);
 
 function normalFormOf({
   type,

@@ -7,41 +7,41 @@ import { isDeepStrictEqual } from 'node:util';
 import type { ClientLogger } from '@relevo/client';
 import { FatalError } from '../../errors.ts';
 import type { Table } from './catalog.ts';
-import type { Layout } from './envelope.ts';
+import type { TableLayout } from './envelope.ts';
 import { lsnText, parseLsn } from './pgoutput.ts';
 import type { Relation } from './pgoutput.ts';
-import { LOG } from './positions.ts';
-import type { Positions } from './positions.ts';
-import { identityWarning, requireChildren } from './publication.ts';
-import { differingRows, takeSample } from './row-sample.ts';
-import type { Selection } from './selection.ts';
-import { STATE, stateOf } from './session.ts';
-import type { Session } from './session.ts';
-import { afterTruncation, alterationOf, rewriteOf, shapesOf } from './shape.ts';
-import type { Alteration, Shape } from './shape.ts';
+import { WAL_POSITION_KEY } from './positions.ts';
+import type { PositionTracker } from './positions.ts';
+import { replicaIdentityWarning, requireChildTablesCaptured } from './publication.ts';
+import { differingRows, sampleRowHashes } from './row-sample.ts';
+import type { TableSelection } from './selection.ts';
+import { SQLSTATE, sqlStateOf } from './session.ts';
+import type { PostgresSession } from './session.ts';
+import { shapeAfterTruncation, alterationOf, rewriteAlteration, readTableShapes } from './shape.ts';
+import type { TableAlteration, TableShape } from './shape.ts';
 
 interface InspectorDeps {
-  readonly session: Session;
-  readonly positions: Positions;
+  readonly session: PostgresSession;
+  readonly positions: PositionTracker;
   readonly logger: ClientLogger;
 }
 
-interface Pending extends Alteration {
+interface Pending extends TableAlteration {
   readonly lsn: bigint;
   /** The sample rows whose values seemed changed by an ALTER TABLE. They are rechecked once we have read to `lsn`. */
   readonly differing?: readonly string[];
 }
 
-export class Inspector {
+export class DdlMonitor {
   /** Whether the source must restart after DDL, to reload the table definitions and perhaps copy a table again. */
   needsRestart = false;
   /** DDL that we have seen in the catalog, but will act on only once the WAL has been read up to its `lsn`. */
   readonly pending: Map<Table, Pending> = new Map();
-  readonly #selection: Selection;
+  readonly #selection: TableSelection;
   readonly #deps: InspectorDeps;
-  #shapes = new Map<number, Shape>();
+  #shapes = new Map<number, TableShape>();
 
-  constructor(selection: Selection, deps: InspectorDeps) {
+  constructor(selection: TableSelection, deps: InspectorDeps) {
     this.#selection = selection;
     this.#deps = deps;
   }
@@ -49,17 +49,17 @@ export class Inspector {
   async inspect(): Promise<void> {
     const { session, positions } = this.#deps;
     const { tables, outbox } = this.#selection;
-    await requireChildren(session, this.#selection);
+    await requireChildTablesCaptured(session, this.#selection);
     const previous = this.#shapes;
-    this.#shapes = await shapesOf(
+    this.#shapes = await readTableShapes(
       session,
       tables.filter((table) => table !== outbox),
     );
     for (const table of tables)
       if (!isSame(previous.get(table.oid), this.#shapes.get(table.oid))) await this.#compare(table);
     const [any] = this.#shapes.values();
-    if (any && this.pending.size === 0 && any.horizon !== positions.get(LOG).horizon)
-      positions.update(LOG, { horizon: any.horizon });
+    if (any && this.pending.size === 0 && any.horizon !== positions.get(WAL_POSITION_KEY).horizon)
+      positions.update(WAL_POSITION_KEY, { horizon: any.horizon });
   }
 
   /** Stores the hashes of a few rows of each table, to detect later whether an ALTER TABLE has changed values. */
@@ -74,10 +74,10 @@ export class Inspector {
         await session.query(`BEGIN; LOCK ${table.from} IN ACCESS SHARE MODE NOWAIT`);
         // Skip a table altered since the last inspection: a new sample would hide its changed
         // values.
-        if (isSame(shape, (await shapesOf(session, [table])).get(table.oid)))
-          positions.update(table.sql, { sample: await takeSample(session, table.sql) });
+        if (isSame(shape, (await readTableShapes(session, [table])).get(table.oid)))
+          positions.update(table.sql, { sample: await sampleRowHashes(session, table.sql) });
       } catch (error) {
-        if (stateOf(error) !== STATE.lockNotAvailable) throw error;
+        if (sqlStateOf(error) !== SQLSTATE.lockNotAvailable) throw error;
       }
       await session.query('ROLLBACK');
     }
@@ -88,7 +88,7 @@ export class Inspector {
    * checks on sample rows that its values stayed the same, and otherwise applies the `onAlter`
    * setting.
    */
-  async described(table: Table, { columns }: Layout, xid: number): Promise<void> {
+  async onRelation(table: Table, { columns }: TableLayout, xid: number): Promise<void> {
     const { session, positions } = this.#deps;
     const widened = this.pending.get(table)?.widened;
     if (widened === undefined || widened.xmin === String(xid)) return;
@@ -96,7 +96,7 @@ export class Inspector {
       return;
     const { sample } = positions.get(table.sql);
     if ((await differingRows(session, table.sql, sample, widened.xmin))?.length !== 0)
-      this.react(table, rewriteOf(widened));
+      this.handleIncompatibleDdl(table, rewriteAlteration(widened));
   }
 
   /** Whether transaction `xid` had ended when we last read the catalog. Handles the wraparound of 32-bit ids. */
@@ -106,11 +106,11 @@ export class Inspector {
   }
 
   /** Notes a TRUNCATE read from the WAL, which in the catalog could be mistaken for a rewrite by ALTER TABLE. */
-  async truncated(table: Table, xid: number): Promise<void> {
+  async onTruncate(table: Table, xid: number): Promise<void> {
     const { positions } = this.#deps;
     const [{ shape }, now] = [positions.get(table.sql), this.#shapes.get(table.oid)];
     if (!this.pending.has(table) || !shape || !now) return;
-    positions.update(table.sql, { shape: afterTruncation(shape, now, xid) });
+    positions.update(table.sql, { shape: shapeAfterTruncation(shape, now, xid) });
     await this.#compare(table);
   }
 
@@ -124,18 +124,21 @@ export class Inspector {
     if (shape === undefined) return;
     const leaf = shape.leaves.find(({ oid }) => oid === partition.oid);
     if (leaf === undefined)
-      return this.react(table, { effect: 'wrong', cause: 'a partition was detached or dropped' });
+      return this.handleIncompatibleDdl(table, {
+        effect: 'wrong',
+        cause: 'a partition was detached or dropped',
+      });
     const logged = partition.columns.filter(({ isKey }) => isKey).map(({ name }) => name);
     if (root.columns.every(({ name, isKey }) => !isKey || logged.includes(name))) return;
     this.#deps.logger.warn(
-      (await identityWarning(this.#deps.session, table)) ??
+      (await replicaIdentityWarning(this.#deps.session, table)) ??
         'changes that a partition made without the replica identity of its table lack columns in "before"',
       { partition: leaf.name },
     );
   }
 
   /** Acts on the schema changes that were waiting for us to read the WAL up to `lsn`. */
-  async reached(lsn: bigint): Promise<void> {
+  async onLsnReached(lsn: bigint): Promise<void> {
     for (const [table, alteration] of this.pending) {
       if (lsn < alteration.lsn) continue;
       // Briefly lock the table, to wait for any running TRUNCATE. Otherwise we might copy the table
@@ -157,7 +160,7 @@ export class Inspector {
     if (widened !== undefined) {
       const differing = await differingRows(session, table.sql, positions.get(table.sql).sample);
       if (differing === undefined || differing.some((row) => earlier?.includes(row)))
-        return this.react(table, rewriteOf(widened));
+        return this.handleIncompatibleDdl(table, rewriteAlteration(widened));
       if (differing.length > 0 && earlier === undefined)
         return void this.pending.set(table, {
           ...alteration,
@@ -166,7 +169,7 @@ export class Inspector {
         });
     }
     if (alteration.effect === 'none') this.#accept(table);
-    else this.react(table, alteration, lsn);
+    else this.handleIncompatibleDdl(table, alteration, lsn);
     if (widened !== undefined)
       logger.warn(
         'a column was widened, and only a sample of rows was compared. If the statement had a USING clause, run "relevo connect verify" with the file of this pipeline, and "relevo connect reset" if rows differ',
@@ -182,7 +185,7 @@ export class Inspector {
   }
 
   /** Handles DDL after which the topic no longer matches the table: warns, schedules a new copy, or throws. */
-  react(table: Table, { cause, effect }: Alteration, lsn?: bigint): void {
+  handleIncompatibleDdl(table: Table, { cause, effect }: TableAlteration, lsn?: bigint): void {
     const { positions, logger } = this.#deps;
     const { onAlter, copy } = this.#selection;
     const { sql, key } = table;
@@ -209,11 +212,11 @@ export class Inspector {
     const [position, now] = [positions.all.get(table.sql), this.#shapes.get(table.oid)];
     if (position === undefined || position.isStale || now === undefined) return;
     const { shape = now } = position;
-    const horizon = Math.max(shape.horizon, positions.get(LOG).horizon ?? 0);
+    const horizon = Math.max(shape.horizon, positions.get(WAL_POSITION_KEY).horizon ?? 0);
     const alteration = await alterationOf(session, table, { earlier: { ...shape, horizon }, now });
-    if (alteration?.effect === 'wrong') return this.react(table, alteration);
+    if (alteration?.effect === 'wrong') return this.handleIncompatibleDdl(table, alteration);
     if (this.#selection.encodesKeys && now.key !== shape.key)
-      return this.react(table, {
+      return this.handleIncompatibleDdl(table, {
         effect: 'wrong',
         cause:
           'its key has changed to a wider type, and a wider schema for "encode" moves keys to other partitions',
@@ -250,5 +253,5 @@ export class Inspector {
   }
 }
 
-const isSame = (one: Shape | undefined, other: Shape | undefined): boolean =>
+const isSame = (one: TableShape | undefined, other: TableShape | undefined): boolean =>
   isDeepStrictEqual({ ...one, horizon: 0 }, { ...other, horizon: 0 });

@@ -17,11 +17,11 @@ import { STAND_IN, hasOtherKey, mayHaveStandIn } from '../../changes.ts';
 import type { Change } from '../../changes.ts';
 import { RefusedError } from '../../errors.ts';
 import type { Column, Table } from './catalog.ts';
-import { arraysOf, identify, keyColumns } from './edits.ts';
-import type { Edit } from './edits.ts';
-import { normalFormsOf } from './equal-keys.ts';
-import { STATE, stateOf } from './session.ts';
-import type { Session } from './session.ts';
+import { columnArraysOf, numberByKey, keyColumns } from './edits.ts';
+import type { RowEdit } from './edits.ts';
+import { keyNormalizersOf } from './equal-keys.ts';
+import { SQLSTATE, sqlStateOf } from './session.ts';
+import type { PostgresSession } from './session.ts';
 
 const COLUMNS =
   'pipeline text, topic_id text, key text, spelling text NOT NULL, owner text NOT NULL, lsn numeric NOT NULL, n bigint, PRIMARY KEY (pipeline, topic_id, key, n)';
@@ -33,7 +33,7 @@ const FIELDS = ['key', 'spelling', 'owner', 'lsn'] as const;
 type Entry = Readonly<Record<(typeof FIELDS)[number], string>>;
 
 /** Identifies the source row that made a change. Only needed if source and target have different key columns. */
-export function ownerOf({ key }: Table, change: Change): Edit['owner'] {
+export function sourceRowIdOf({ key }: Table, change: Change): RowEdit['owner'] {
   const { record, lsn } = change;
   const hasLsn = typeof lsn === 'bigint' || (typeof lsn === 'number' && Number.isInteger(lsn));
   if (!hasLsn || !hasOtherKey(record, key)) return undefined;
@@ -61,8 +61,8 @@ export class KeyOwners {
   }
 
   /** Creates, if needed, the table that tracks which source row wrote each target row. Call it before writing. */
-  async prepare(session: Session, table: Table, changes: readonly Change[]): Promise<void> {
-    if (!changes.some((change) => ownerOf(table, change))) return;
+  async prepare(session: PostgresSession, table: Table, changes: readonly Change[]): Promise<void> {
+    if (!changes.some((change) => sourceRowIdOf(table, change))) return;
     const look = (): Promise<{ role: string; isUsable: boolean | null }> =>
       session.one(
         `SELECT quote_ident(current_user) AS role, bool_and(has_table_privilege(to_regclass($1), name)) AS "isUsable"
@@ -74,7 +74,7 @@ export class KeyOwners {
     if (found.isUsable === null && this.#advice === undefined) {
       await attempt(
         session,
-        STATE.insufficientPrivilege,
+        SQLSTATE.insufficientPrivilege,
         `SELECT pg_advisory_xact_lock(hashtext('${this.#table}')); ${create}`,
       );
       found = await look();
@@ -91,7 +91,7 @@ export class KeyOwners {
    * wrote each target row. Without it, we might delete a row that another source row has taken
    * over. So a delete event is then refused, and an update of the key leaves the old row in place.
    */
-  feasible(edits: Edit[]): Edit[] {
+  feasible(edits: RowEdit[]): RowEdit[] {
     const advice = this.#advice;
     if (advice === undefined) return edits;
     return edits.flatMap(({ owner, ...edit }, at) => {
@@ -106,19 +106,19 @@ export class KeyOwners {
    * Drops the edits whose target row has since been written by a different source row. Call it in
    * the transaction that writes the edits. Rejections are collected in `refused`, or else thrown.
    */
-  async admit(
-    session: Session,
+  async dropSupersededEdits(
+    session: PostgresSession,
     table: Table,
-    groups: Edit[][],
+    groups: RowEdit[][],
     refused?: Map<number, unknown>,
-  ): Promise<Edit[][]> {
+  ): Promise<RowEdit[][]> {
     const owned = groups.flatMap((edits) => edits.filter(({ owner }) => owner));
     if (owned.length === 0) return groups;
     await session.query(
       'SELECT pg_advisory_xact_lock(hashtext($1))',
       [this.#table, ...this.#scope].join(),
     );
-    const forms = normalFormsOf(table);
+    const forms = keyNormalizersOf(table);
     const spelled = table.columns.filter(({ name }) => forms.has(name));
     const given = await this.#entriesOf(session, table, spelled, owned);
     const stored = await session.query<Entry>(
@@ -131,7 +131,7 @@ export class KeyOwners {
       ...given.values(),
     ]);
     const owners = new Map(stored.map((entry) => [ids.get(entry), entry]));
-    const admitted = (edit: Edit, group: number): Edit[] => {
+    const admitted = (edit: RowEdit, group: number): RowEdit[] => {
       const [entry, { isDeletion, texts }] = [given.get(edit), edit];
       if (entry === undefined) return [edit];
       const id = ids.get(entry);
@@ -159,7 +159,7 @@ export class KeyOwners {
   }
 
   /** Deletes this pipeline's rows from the `…_owners` table. Does nothing without the DELETE privilege. */
-  async clear(session: Session): Promise<void> {
+  async clear(session: PostgresSession): Promise<void> {
     const usable = await session.query(
       `SELECT WHERE has_table_privilege(to_regclass($1), 'DELETE')`,
       this.#table,
@@ -168,21 +168,21 @@ export class KeyOwners {
   }
 
   async #entriesOf(
-    session: Session,
+    session: PostgresSession,
     table: Table,
     spelled: readonly Column[],
-    edits: readonly Edit[],
-  ): Promise<Map<Edit, Entry>> {
-    const parts: [attnum: number, values: Edit['texts']][] = [];
+    edits: readonly RowEdit[],
+  ): Promise<Map<RowEdit, Entry>> {
+    const parts: [attnum: number, values: RowEdit['texts']][] = [];
     for (const column of keyColumns(table)) {
-      const [texts = []] = arraysOf(table, [column], edits);
+      const [texts = []] = columnArraysOf(table, [column], edits);
       parts.push([
         column.attnum,
         spelled.includes(column) ? await this.#hashes(session, column, texts) : texts,
       ]);
     }
-    const spellings = arraysOf(table, spelled, edits);
-    const entryOf = ({ owner }: Edit, at: number): Entry => ({
+    const spellings = columnArraysOf(table, spelled, edits);
+    const entryOf = ({ owner }: RowEdit, at: number): Entry => ({
       key: hashOf(JSON.stringify(parts.map(([attnum, values]) => [attnum, values[at]]))),
       spelling: JSON.stringify(spellings.map((texts) => texts[at])),
       owner: String(owner?.key),
@@ -192,14 +192,14 @@ export class KeyOwners {
   }
 
   async #hashes(
-    session: Session,
+    session: PostgresSession,
     { name, baseType, collate }: Column,
-    texts: Edit['texts'],
-  ): Promise<Edit['texts']> {
+    texts: RowEdit['texts'],
+  ): Promise<RowEdit['texts']> {
     if (this.#unhashableTypes.has(baseType)) return texts;
     const rows = await attempt<{ hash: string }>(
       session,
-      STATE.undefinedFunction,
+      SQLSTATE.undefinedFunction,
       `SELECT hash_array(ARRAY[value::${baseType} ${collate}])::text AS hash FROM unnest($1::text[]) WITH ORDINALITY given(value, n) ORDER BY n`,
       texts,
     );
@@ -215,21 +215,22 @@ export class KeyOwners {
 
 /** Assigns an id to each entry. Two entries get the same id if PostgreSQL considers their keys equal. */
 async function idsOf(
-  session: Session,
+  session: PostgresSession,
   table: Table,
   entries: readonly Entry[],
 ): Promise<Map<Entry, string>> {
-  const editOf = ({ spelling }: Entry): Edit => ({
+  const editOf = ({ spelling }: Entry): RowEdit => ({
     isDeletion: false,
     texts: JSON.parse(spelling) as string[],
   });
-  const ranks = table.columns.length > 0 ? await identify(session, table, entries.map(editOf)) : [];
+  const ranks =
+    table.columns.length > 0 ? await numberByKey(session, table, entries.map(editOf)) : [];
   return new Map(entries.map((entry, at) => [entry, `${entry.key} ${ranks[at] ?? 0}`]));
 }
 
 /** Runs a statement in a savepoint. Returns undefined if it fails with the SQLSTATE `state`. */
 async function attempt<Row extends object>(
-  session: Session,
+  session: PostgresSession,
   state: string,
   sql: string,
   ...values: unknown[]
@@ -239,7 +240,7 @@ async function attempt<Row extends object>(
   try {
     rows = await session.query<Row>(sql, ...values);
   } catch (error) {
-    if (stateOf(error) !== state) throw error;
+    if (sqlStateOf(error) !== state) throw error;
     await session.query('ROLLBACK TO attempt');
   }
   await session.query('RELEASE attempt');

@@ -7,28 +7,32 @@ import type { SinkPartition } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import type { PartitionOffsets } from '../../table-sink.ts';
 import type { DatabaseState } from '../../targets/targets.ts';
-import { databaseId, requireRights } from './catalog.ts';
-import { STATE, evict, stateOf } from './session.ts';
-import type { Session } from './session.ts';
+import { databaseId, requirePrivileges } from './catalog.ts';
+import { SQLSTATE, terminateOtherSessions, sqlStateOf } from './session.ts';
+import type { PostgresSession } from './session.ts';
 
 const COLUMNS =
   'pipeline text, topic_id text, partition int, topic text NOT NULL, next_offset bigint NOT NULL, writer uuid NOT NULL, PRIMARY KEY (pipeline, topic_id, partition)';
 
 const RIGHTS = ['SELECT', 'INSERT', 'UPDATE'];
 
-export interface Claim {
+export interface PartitionClaim {
   /** The next offset that the target needs. */
   readonly offset: number;
   /** Runs `work` and stores `nextOffset`, in one database transaction. */
-  advance(session: Session, nextOffset: number, work: () => Promise<void>): Promise<void>;
+  advance(session: PostgresSession, nextOffset: number, work: () => Promise<void>): Promise<void>;
   /** Runs `work` while no other partition of the topic writes, and commits if it returns true. */
-  exclusively(session: Session, work: () => Promise<boolean>): Promise<boolean>;
+  exclusively(session: PostgresSession, work: () => Promise<boolean>): Promise<boolean>;
   /** Runs `work` and stores new offsets for all partitions, in one database transaction. */
-  moveAll(session: Session, offsets: PartitionOffsets, work: () => Promise<void>): Promise<void>;
-  readAll(session: Session): Promise<PartitionOffsets>;
+  moveAll(
+    session: PostgresSession,
+    offsets: PartitionOffsets,
+    work: () => Promise<void>,
+  ): Promise<void>;
+  readAll(session: PostgresSession): Promise<PartitionOffsets>;
 }
 
-export class Offsets {
+export class OffsetsTable {
   readonly #pipeline: string;
   readonly #table: string;
 
@@ -37,14 +41,14 @@ export class Offsets {
     this.#table = table;
   }
 
-  async prepare(session: Session, end: 'COMMIT' | 'ROLLBACK'): Promise<void> {
-    if (await this.#exists(session)) return requireRights(session, this.#table, RIGHTS);
+  async prepare(session: PostgresSession, end: 'COMMIT' | 'ROLLBACK'): Promise<void> {
+    if (await this.#exists(session)) return requirePrivileges(session, this.#table, RIGHTS);
     const create = `CREATE TABLE IF NOT EXISTS ${this.#table} (${COLUMNS})`;
     // Without the lock, a concurrent CREATE TABLE would fail in spite of IF NOT EXISTS.
     await session
       .query(`BEGIN; SELECT pg_advisory_xact_lock(hashtext('relevo_offsets')); ${create}; ${end}`)
       .catch((error: unknown) => {
-        if (stateOf(error) !== STATE.insufficientPrivilege) throw error;
+        if (sqlStateOf(error) !== SQLSTATE.insufficientPrivilege) throw error;
         throw new FatalError(
           `this user may not create the table for offsets; let an administrator run: ${create}`,
         );
@@ -53,13 +57,13 @@ export class Offsets {
 
   /** Takes the partition over and loads its offset. Afterwards, no earlier writer can commit. */
   async claim(
-    session: Session,
+    session: PostgresSession,
     { topic, topicId, partition, offset: first }: SinkPartition,
-  ): Promise<Claim> {
+  ): Promise<PartitionClaim> {
     const place = [this.#pipeline, topicId, partition];
     const writer = randomUUID();
     const label = `relevo ${createHash('sha256').update(place.join()).digest('base64url')}`;
-    await evict(session, label);
+    await terminateOtherSessions(session, label);
     const row = await session.one<{ next_offset: string }>(
       `INSERT INTO ${this.#table} (pipeline, topic_id, partition, writer, topic, next_offset) VALUES ($1, $2, $3, $4, $5, $6)
        ON CONFLICT (pipeline, topic_id, partition) DO UPDATE SET writer = $4 RETURNING next_offset`,
@@ -71,7 +75,7 @@ export class Offsets {
       .digest()
       .readInt32BE();
     const begin = async (
-      session: Session,
+      session: PostgresSession,
       nextOffset: number,
       lock: 'lock' | 'lock_shared',
     ): Promise<void> => {
@@ -118,7 +122,7 @@ export class Offsets {
     };
   }
 
-  async #readAll(session: Session, topicId: string): Promise<PartitionOffsets> {
+  async #readAll(session: PostgresSession, topicId: string): Promise<PartitionOffsets> {
     const rows = await session.query<{ partition: number; next_offset: string }>(
       `SELECT partition, next_offset FROM ${this.#table} WHERE (pipeline, topic_id) = ($1, $2)`,
       ...[this.#pipeline, topicId],
@@ -127,13 +131,13 @@ export class Offsets {
   }
 
   /** The id includes that of the table of offsets, because a dump can be restored into the same database. */
-  async inspect(session: Session): Promise<Pick<DatabaseState, 'id' | 'topicIds'>> {
+  async inspect(session: PostgresSession): Promise<Pick<DatabaseState, 'id' | 'topicIds'>> {
     const { oid } = await session.one<{ oid: number | null }>(
       'SELECT to_regclass($1)::oid AS oid',
       this.#table,
     );
     if (oid === null) return { id: undefined, topicIds: [] };
-    await requireRights(session, this.#table, RIGHTS);
+    await requirePrivileges(session, this.#table, RIGHTS);
     const rows = await session.query<{ topic_id: string }>(
       `SELECT DISTINCT topic_id FROM ${this.#table} WHERE pipeline = $1 AND next_offset > 0 ORDER BY 1`,
       this.#pipeline,
@@ -141,13 +145,13 @@ export class Offsets {
     return { id: `${await databaseId(session)}/${oid}`, topicIds: rows.map((row) => row.topic_id) };
   }
 
-  async remove(session: Session): Promise<void> {
+  async remove(session: PostgresSession): Promise<void> {
     if (!(await this.#exists(session))) return;
-    await requireRights(session, this.#table, ['DELETE']);
+    await requirePrivileges(session, this.#table, ['DELETE']);
     await session.query(`DELETE FROM ${this.#table} WHERE pipeline = $1`, this.#pipeline);
   }
 
-  async #exists(session: Session): Promise<boolean> {
+  async #exists(session: PostgresSession): Promise<boolean> {
     return (
       (await session.query('SELECT WHERE to_regclass($1) IS NOT NULL', this.#table)).length > 0
     );

@@ -2,23 +2,23 @@
 import type { SourceRecord } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
 import { decode, encode, isObject } from '../../values.ts';
-import type { Format, Layout } from './envelope.ts';
-import { bytesOf } from './types.ts';
+import type { ChangeFormatter, TableLayout } from './envelope.ts';
+import { parseBytea } from './types.ts';
 
 const REQUIRED = ['aggregatetype', 'aggregateid', 'payload'];
 
-export function requireOutbox({ columns, sql }: Layout): void {
+export function requireOutbox({ columns, sql }: TableLayout): void {
   if (!REQUIRED.every((name) => columns.some((column) => column.name === name)))
     throw new FatalError(`the outbox ${sql} needs the columns ${REQUIRED.join(', ')}`);
 }
 
 /** Turns rows inserted into an outbox table into records. Updates and deletes of those rows are ignored. */
-export function outboxFormat({ columns }: Layout): Format {
+export function outboxFormat({ columns }: TableLayout): ChangeFormatter {
   return ({ op, after }, _, into) => {
     if (after === null || op === 'u') return;
     const fields = columns.map(({ name, typeName }, at) => {
       const text = after[at];
-      return [name, text && typeName === 'bytea' ? bytesOf(text) : text] as const;
+      return [name, text && typeName === 'bytea' ? parseBytea(text) : text] as const;
     });
     into.push(eventOf(Object.fromEntries(fields)));
   };

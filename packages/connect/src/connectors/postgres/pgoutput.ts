@@ -29,7 +29,7 @@ type Change =
   | { kind: 'truncate'; lsn: bigint; oids: number[] }
   | { kind: 'message'; lsn: bigint; prefix: string; content: Buffer };
 
-export type Message =
+export type PgoutputMessage =
   | Change
   | Relation
   | { kind: 'begin'; commitLsn: bigint; atMs: number; xid: number }
@@ -54,7 +54,7 @@ export const lsnText = (lsn: bigint): string =>
  * does not add the usual 1 to `lsn`, or the server could skip a transaction that commits exactly
  * there.
  */
-export function statusUpdate(lsn: bigint): Buffer {
+export function standbyStatusUpdate(lsn: bigint): Buffer {
   const bytes = Buffer.alloc(34);
   let at = bytes.write('r');
   for (const field of [lsn, lsn, lsn, BigInt(Date.now() - EPOCH_MS) * 1000n])
@@ -63,8 +63,8 @@ export function statusUpdate(lsn: bigint): Buffer {
   return bytes;
 }
 
-export function decodeMessage(bytes: Buffer): Message {
-  const reader = new Reader(bytes);
+export function decodeMessage(bytes: Buffer): PgoutputMessage {
+  const reader = new PgoutputReader(bytes);
   const isKeepalive = reader.tag() === 'k';
   const lsn = reader.uint64();
   if (isKeepalive) return { kind: 'keepalive', endLsn: lsn };
@@ -125,7 +125,7 @@ export function decodeMessage(bytes: Buffer): Message {
   }
 }
 
-class Reader {
+class PgoutputReader {
   at = 0;
   readonly #bytes: Buffer;
 

@@ -2,16 +2,16 @@
 import { Semaphore } from '@relevo/base/semaphore';
 import { onAbort } from '@relevo/client/internal';
 import { isRefusal } from '../../errors.ts';
-import { classified } from './refusals.ts';
-import type { Session } from './session.ts';
+import { asRefusalIfBadRecord } from './refusals.ts';
+import type { PostgresSession } from './session.ts';
 
-export class Pool {
-  readonly #connect: () => Session;
+export class SessionPool {
+  readonly #connect: () => PostgresSession;
   readonly #slots: Semaphore;
-  readonly #idle: Session[] = [];
+  readonly #idle: PostgresSession[] = [];
   #isClosed = false;
 
-  constructor(connect: () => Session, size: number) {
+  constructor(connect: () => PostgresSession, size: number) {
     this.#slots = new Semaphore(size);
     this.#connect = connect;
   }
@@ -22,7 +22,7 @@ export class Pool {
    */
   async use<Result>(
     signal: AbortSignal,
-    work: (session: Session) => Promise<Result>,
+    work: (session: PostgresSession) => Promise<Result>,
   ): Promise<Result> {
     const turn = this.#slots.reserve();
     if (turn !== undefined) await turn;
@@ -34,7 +34,7 @@ export class Pool {
       return await work(session);
     } catch (error) {
       await session?.query('ROLLBACK').catch(() => session?.close());
-      if (!signal.aborted && !isRefusal(classified(error)))
+      if (!signal.aborted && !isRefusal(asRefusalIfBadRecord(error)))
         for (const each of [session, ...this.#idle.splice(0)]) each?.close();
       throw error;
     } finally {

@@ -1,11 +1,11 @@
 /** The progress that the PostgreSQL source commits: one position for the WAL, and one for each table. */
 import { defined } from '@relevo/base/assert';
-import type { Shape } from './shape.ts';
+import type { TableShape } from './shape.ts';
 
-export const LOG = 'log';
+export const WAL_POSITION_KEY = 'log';
 export const NO_LSN = '0/0';
 
-export interface Position {
+export interface PostgresPosition {
   /** For the WAL: where reading resumes (0/0 before the slot exists). For a table: the LSN of its initial copy. */
   readonly lsn: string;
   /** For the WAL: how many changes of the transaction at `lsn` were read. For a table: how many rows were copied. */
@@ -25,7 +25,7 @@ export interface Position {
   readonly unknownRowsUntil?: string;
   /** Whether keys are normalized before partitioning, so that equal keys like 1.0 and 1.00 share a partition. */
   readonly isPartitionedByValue?: boolean;
-  readonly shape?: Shape | undefined;
+  readonly shape?: TableShape | undefined;
   readonly sample?: RowSample | undefined;
 }
 
@@ -38,29 +38,29 @@ export interface RowSample {
 }
 
 /** Holds the source's positions, and tracks which ones have changed and must be committed with the next batch. */
-export class Positions {
-  readonly all: Map<string, Position>;
-  #changed: Record<string, Position | null> = {};
+export class PositionTracker {
+  readonly all: Map<string, PostgresPosition>;
+  #changed: Record<string, PostgresPosition | null> = {};
 
-  constructor(stored: ReadonlyMap<string, Position>) {
+  constructor(stored: ReadonlyMap<string, PostgresPosition>) {
     this.all = new Map(stored);
   }
 
-  get(name: string): Position {
+  get(name: string): PostgresPosition {
     return defined(this.all.get(name), 'a position');
   }
 
-  set(name: string, position: Position | null): void {
+  set(name: string, position: PostgresPosition | null): void {
     if (position === null) this.all.delete(name);
     else this.all.set(name, position);
     this.#changed[name] = position;
   }
 
-  update(name: string, fields: Partial<Position>): void {
+  update(name: string, fields: Partial<PostgresPosition>): void {
     this.set(name, { ...this.get(name), ...fields });
   }
 
-  takeChanged(): Record<string, Position | null> {
+  takeChanged(): Record<string, PostgresPosition | null> {
     const changed = this.#changed;
     this.#changed = {};
     return changed;

@@ -1,19 +1,19 @@
 /** Manages the PostgreSQL publication, which lists the tables to replicate. It is named like the replication slot. */
 import { FatalError } from '../../errors.ts';
-import { requireRights } from './catalog.ts';
+import { requirePrivileges } from './catalog.ts';
 import type { Table } from './catalog.ts';
-import type { Selection } from './selection.ts';
-import { STATE, quoted, stateOf } from './session.ts';
-import type { Session } from './session.ts';
+import type { TableSelection } from './selection.ts';
+import { SQLSTATE, quoteIdentifier, sqlStateOf } from './session.ts';
+import type { PostgresSession } from './session.ts';
 
 const NAMED_PARTITIONS_MAX = 50;
 
 /** Throws if the table is unfit for logical replication, for example because it has no replica identity. */
 export async function requirePublishable(
-  session: Session,
+  session: PostgresSession,
   { oid, sql, key, generated }: Table,
 ): Promise<void> {
-  await requireRights(session, sql, ['SELECT']);
+  await requirePrivileges(session, sql, ['SELECT']);
   const [found] = await session.query<{ problem: string }>(
     `SELECT format(problem, oid::regclass, current_user) AS problem FROM pg_class, LATERAL (SELECT CASE
        WHEN oid = $1 AND relispartition THEN '%s is a partition; name the partitioned table instead'
@@ -33,8 +33,8 @@ export async function requirePublishable(
 }
 
 /** Returns a warning if table partitions lack their parent's REPLICA IDENTITY, which they do not inherit. */
-export async function identityWarning(
-  session: Session,
+export async function replicaIdentityWarning(
+  session: PostgresSession,
   { oid, sql, key }: Table,
 ): Promise<string | undefined> {
   const found = await session.query<{ name: string }>(
@@ -54,9 +54,9 @@ export async function identityWarning(
 }
 
 /** Throws if a captured table has child tables (INHERITS) that are not captured, as we would miss their changes. */
-export async function requireChildren(
-  session: Session,
-  { tables, childless }: Pick<Selection, 'tables' | 'childless'>,
+export async function requireChildTablesCaptured(
+  session: PostgresSession,
+  { tables, childless }: Pick<TableSelection, 'tables' | 'childless'>,
 ): Promise<void> {
   const [found] = await session.query<{ oid: number; children: string }>(
     `SELECT inhparent AS oid, string_agg(relnamespace::regnamespace || '.' || quote_ident(relname), ', ') AS children
@@ -73,8 +73,8 @@ export async function requireChildren(
 }
 
 /** Maps each published table to its oid in `pg_publication_rel`. Undefined if the publication does not exist. */
-export async function entriesOf(
-  session: Session,
+export async function publicationEntries(
+  session: PostgresSession,
   name: string,
 ): Promise<Map<string, number> | undefined> {
   const rows = await session.query<{ sql: string; entry: number; isWhole: boolean }>(
@@ -92,21 +92,21 @@ export async function entriesOf(
   return rows.length === 0 ? undefined : new Map(rows.map(({ sql, entry }) => [sql, entry]));
 }
 
-export async function publish(
-  session: Session,
+export async function ensurePublication(
+  session: PostgresSession,
   name: string,
   tables: readonly Table[],
   end: 'COMMIT' | 'ROLLBACK',
 ): Promise<void> {
-  const entries = await entriesOf(session, name);
+  const entries = await publicationEntries(session, name);
   const added = tables
     .filter(({ sql }) => !entries?.has(sql))
     .map(({ from }) => from)
     .join(', ');
   if (entries !== undefined && added === '') return;
   const statement = entries
-    ? `ALTER PUBLICATION ${quoted(name)} ADD TABLE ${added}`
-    : `CREATE PUBLICATION ${quoted(name)}${added && ` FOR TABLE ${added}`} WITH (publish_via_partition_root)`;
+    ? `ALTER PUBLICATION ${quoteIdentifier(name)} ADD TABLE ${added}`
+    : `CREATE PUBLICATION ${quoteIdentifier(name)}${added && ` FOR TABLE ${added}`} WITH (publish_via_partition_root)`;
   // Lock out writers while adding tables to the publication. Older PostgreSQL versions lose changes
   // if a table is added while a transaction is writing to it.
   const lock =
@@ -114,9 +114,9 @@ export async function publish(
       ? `SET LOCAL lock_timeout = '500ms'; LOCK ${added} IN SHARE MODE;`
       : '';
   await session.query(`BEGIN; ${statement}; ${lock} ${end}`).catch((error: unknown) => {
-    if (stateOf(error) === STATE.lockNotAvailable)
+    if (sqlStateOf(error) === SQLSTATE.lockNotAvailable)
       throw new Error(`the tables are added when no long transaction writes to them: ${added}`);
-    if (stateOf(error) !== STATE.insufficientPrivilege) throw error;
+    if (sqlStateOf(error) !== SQLSTATE.insufficientPrivilege) throw error;
     throw new FatalError(
       `this user may not publish the tables; let an administrator run: ${statement}`,
     );
@@ -124,10 +124,10 @@ export async function publish(
 }
 
 /** Drops the publication if this user owns it. One that an administrator has created is kept. */
-export async function dropPublication(session: Session, name: string): Promise<void> {
+export async function dropPublication(session: PostgresSession, name: string): Promise<void> {
   const owned = await session.query(
     'SELECT FROM pg_publication WHERE pubname = $1 AND pg_get_userbyid(pubowner) = current_user',
     name,
   );
-  if (owned.length > 0) await session.query(`DROP PUBLICATION ${quoted(name)}`);
+  if (owned.length > 0) await session.query(`DROP PUBLICATION ${quoteIdentifier(name)}`);
 }

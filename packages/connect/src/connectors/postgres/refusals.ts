@@ -4,10 +4,10 @@ import { RefusedError } from '../../errors.ts';
 import { ConflictError } from '../../table-sink.ts';
 import { bufferOf } from '../../values.ts';
 import type { Table } from './catalog.ts';
-import { arraysOf, givenSql } from './edits.ts';
+import { columnArraysOf, inputRowsSql } from './edits.ts';
 import type { Statement } from './edits.ts';
-import { stateOf } from './session.ts';
-import type { Session } from './session.ts';
+import { sqlStateOf } from './session.ts';
+import type { PostgresSession } from './session.ts';
 
 /** SQLSTATEs for a bad value, a broken constraint, a value that is too large, a trigger's exception, and a bad tsvector. */
 const RECORD_AT_FAULT = /^(2[123]|5400[01]|P0001|42601)/;
@@ -43,19 +43,19 @@ const refusalOf = (state: string, message: string): RefusedError =>
   CONFLICT.test(state) ? new ConflictError(message) : new RefusedError(message);
 
 /** Turns the server's error into a refusal if the record is at fault. */
-export const classified = (error: unknown): unknown =>
-  RECORD_AT_FAULT.test(stateOf(error)) ? refusalOf(stateOf(error), messageOf(error)) : error;
+export const asRefusalIfBadRecord = (error: unknown): unknown =>
+  RECORD_AT_FAULT.test(sqlStateOf(error)) ? refusalOf(sqlStateOf(error), messageOf(error)) : error;
 
 /** Runs each list of statements atomically, and returns an error or undefined for each. Requires a transaction. */
-export async function tryEach(
-  session: Session,
+export async function tryEachAtomically(
+  session: PostgresSession,
   table: Table,
   groups: readonly (readonly Statement[])[],
 ): Promise<(RefusedError | undefined)[]> {
   const stepOf = ({ sql, columns, edits, conflict }: Statement): object => ({
-    sql: `${givenSql(columns, (at) => `ARRAY(SELECT jsonb_array_elements_text($1->${at}))`)} ${sql}`,
+    sql: `${inputRowsSql(columns, (at) => `ARRAY(SELECT jsonb_array_elements_text($1->${at}))`)} ${sql}`,
     // PostgreSQL rejects JSON with a lone surrogate. A round trip through UTF-8 replaces those.
-    arrays: arraysOf(table, columns, edits).map((texts) =>
+    arrays: columnArraysOf(table, columns, edits).map((texts) =>
       texts.map((text) => text && bufferOf(text).toString()),
     ),
     conflict,

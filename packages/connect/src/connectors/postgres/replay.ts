@@ -3,13 +3,13 @@ import { rowOf } from '../../changes.ts';
 import type { SinkRecord } from '../../connector.ts';
 import { bufferOf, decode, isObject } from '../../values.ts';
 import type { Table } from './catalog.ts';
-import { textsOf } from './edits.ts';
-import type { Edit } from './edits.ts';
+import { columnTextsOf } from './edits.ts';
+import type { RowEdit } from './edits.ts';
 
-export async function* replay(
+export async function* replayAsEdits(
   table: Table,
   read: () => AsyncIterable<readonly SinkRecord[]>,
-): AsyncIterable<Edit[]> {
+): AsyncIterable<RowEdit[]> {
   // First find the LSN of the last truncate event, to skip older changes in all partitions.
   let truncatedLsn = -1n;
   for await (const records of read()) {
@@ -18,14 +18,14 @@ export async function* replay(
       if (op === 't' && lsn > truncatedLsn) truncatedLsn = lsn;
   }
   for await (const records of read()) {
-    const edits: Edit[] = [];
+    const edits: RowEdit[] = [];
     for (const { record, lsn, op, before } of changesOf(table, records)) {
       if (lsn < truncatedLsn || op === 't') continue;
       const after = rowOf(record);
       const removed = before ?? (after === null && decode(record.key));
       if (isObject(removed) && (after === null || table.key.length === 0))
-        edits.push({ isDeletion: true, texts: textsOf(table, removed) });
-      if (after !== null) edits.push({ isDeletion: false, texts: textsOf(table, after) });
+        edits.push({ isDeletion: true, texts: columnTextsOf(table, removed) });
+      if (after !== null) edits.push({ isDeletion: false, texts: columnTextsOf(table, after) });
     }
     yield edits;
   }

@@ -8,19 +8,19 @@ import { isDeepStrictEqual } from 'node:util';
 import { describeTable } from './catalog.ts';
 import type { Table } from './catalog.ts';
 import { readTuples } from './copy.ts';
-import type { Layout } from './envelope.ts';
+import type { TableLayout } from './envelope.ts';
 import type { RowChange, Tuple } from './pgoutput.ts';
-import type { Positions, RowSample } from './positions.ts';
-import { literal, quoted } from './session.ts';
-import type { Session } from './session.ts';
+import type { PositionTracker, RowSample } from './positions.ts';
+import { quoteLiteral, quoteIdentifier } from './session.ts';
+import type { PostgresSession } from './session.ts';
 
 const ROWS_MAX = 16;
 const HASH_LENGTH = 11;
 
 /** Returns a function to call with each row change. It keeps the stored hashes of a few sample rows up to date. */
-export function sampler(
-  layout: Layout,
-  positions: Positions,
+export function rowSampler(
+  layout: TableLayout,
+  positions: PositionTracker,
 ): (change: Pick<RowChange, 'op' | 'before' | 'after'>) => void {
   const { sql, key } = layout;
   if (key.length === 0) return () => undefined;
@@ -46,7 +46,7 @@ export function sampler(
 }
 
 /** Reads a few of the table's current rows, and returns their hashes by key. */
-export async function takeSample(session: Session, name: string): Promise<RowSample> {
+export async function sampleRowHashes(session: PostgresSession, name: string): Promise<RowSample> {
   const table = await describeTable(session, name);
   const sample = emptySample(table);
   return { ...sample, hashes: await readHashes(session, table, sample, 'true') };
@@ -58,7 +58,7 @@ export async function takeSample(session: Session, name: string): Promise<RowSam
  * Returns undefined if there are rows to check, but no usable hashes.
  */
 export async function differingRows(
-  session: Session,
+  session: PostgresSession,
   name: string,
   sample: RowSample | undefined,
   writtenBy?: string,
@@ -71,8 +71,8 @@ export async function differingRows(
     const any = await session.query(`SELECT FROM ${table.from} WHERE ${counts} LIMIT 1`);
     return any.length === 0 ? [] : undefined;
   }
-  const keys = rows.map(([key]) => `(${(JSON.parse(key) as string[]).map(literal).join()})`);
-  const where = `(${sample.key.map(quoted).join()}) IN (${keys.join()}) AND ${counts}`;
+  const keys = rows.map(([key]) => `(${(JSON.parse(key) as string[]).map(quoteLiteral).join()})`);
+  const where = `(${sample.key.map(quoteIdentifier).join()}) IN (${keys.join()}) AND ${counts}`;
   // `readHashes` turns off the statement timeout. Rolling back afterwards restores that setting.
   await session.query('BEGIN');
   const found = await readHashes(session, table, sample, where);
@@ -83,7 +83,7 @@ export async function differingRows(
 }
 
 async function readHashes(
-  session: Session,
+  session: PostgresSession,
   table: Table,
   { key, columns }: RowSample,
   where: string,
@@ -94,22 +94,22 @@ async function readHashes(
   return Object.fromEntries(hashes);
 }
 
-const emptySample = ({ key, columns }: Layout): RowSample => ({
+const emptySample = ({ key, columns }: TableLayout): RowSample => ({
   key,
   columns: columns.map(({ name }) => name),
   hashes: {},
 });
 
-const placesOf = ({ columns }: Layout, names: readonly string[]): number[] =>
+const placesOf = ({ columns }: TableLayout, names: readonly string[]): number[] =>
   names.map((name) => columns.findIndex((column) => column.name === name));
 
-function keyReader(layout: Layout, key: readonly string[]): (row: Tuple) => string {
+function keyReader(layout: TableLayout, key: readonly string[]): (row: Tuple) => string {
   const places = placesOf(layout, key);
   return (row) => JSON.stringify(places.map((at) => row[at]));
 }
 
 /** Hashes these columns of a row. Returns undefined if the row lacks one, such as an unchanged large value. */
-function hashOf(layout: Layout, columns: readonly string[], row: Tuple): string | undefined {
+function hashOf(layout: TableLayout, columns: readonly string[], row: Tuple): string | undefined {
   const texts = placesOf(layout, columns).map((at) => row[at]);
   if (texts.includes(undefined)) return undefined;
   const hash = createHash('sha256');

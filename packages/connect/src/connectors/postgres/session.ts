@@ -6,11 +6,11 @@ import { z } from 'zod';
 import type { ConnectorContext } from '../../connector.ts';
 import { driver } from '../../drivers.ts';
 import { FatalError } from '../../errors.ts';
-import { duration } from '../../pipeline/settings.ts';
+import { durationSetting } from '../../pipeline/settings.ts';
 
-export const CONNECTION: { url: z.ZodType<string>; timeout: z.ZodType<number> } = {
+export const CONNECTION_SETTINGS: { url: z.ZodType<string>; timeout: z.ZodType<number> } = {
   url: z.string().regex(/^postgres(ql)?:\/\/./, 'use postgres://USER:PASSWORD@HOST:PORT/DATABASE'),
-  timeout: duration
+  timeout: durationSetting
     .refine((ms) => ms >= 2_000 && ms <= 86_400_000, 'use 2s to 24h')
     .default(60_000),
 };
@@ -33,11 +33,11 @@ const NEEDS_USER = /^(0A|28|3D|3F|42(?!710|P07))/;
 /** The socket is paused when this many streamed bytes are unread. */
 const STREAM_BYTES_MAX = 128 * 1024;
 
-export const quoted = (name: string): string => `"${name.replaceAll('"', '""')}"`;
+export const quoteIdentifier = (name: string): string => `"${name.replaceAll('"', '""')}"`;
 /** Quotes a string as an SQL literal, for statements that take no parameters. */
-export const literal = (text: string): string => `E'${text.replace(/['\\]/g, '$&$&')}'`;
+export const quoteLiteral = (text: string): string => `E'${text.replace(/['\\]/g, '$&$&')}'`;
 
-export const STATE = {
+export const SQLSTATE = {
   insufficientPrivilege: '42501',
   undefinedFunction: '42883',
   undefinedColumn: '42703',
@@ -47,12 +47,12 @@ export const STATE = {
 } as const;
 
 /** The SQLSTATE of an error from the server. Empty for others. */
-export function stateOf(error: unknown): string {
+export function sqlStateOf(error: unknown): string {
   if (!(error instanceof Error)) return '';
-  return 'severity' in error && 'code' in error ? String(error.code) : stateOf(error.cause);
+  return 'severity' in error && 'code' in error ? String(error.code) : sqlStateOf(error.cause);
 }
 
-export class Session {
+export class PostgresSession {
   isClosed = false;
   readonly #client: Client;
   readonly #timeoutMs: number;
@@ -124,7 +124,7 @@ export class Session {
   /** Runs `work`, and closes the session afterwards or when `signal` is aborted. */
   async use<Result>(
     signal: AbortSignal | undefined,
-    work: (session: Session) => Promise<Result>,
+    work: (session: PostgresSession) => Promise<Result>,
   ): Promise<Result> {
     const stopListening = onAbort(signal, () => this.close());
     try {
@@ -151,7 +151,7 @@ export class Session {
     try {
       return await call;
     } catch (cause) {
-      if (!(cause instanceof Error) || !NEEDS_USER.test(stateOf(cause))) throw cause;
+      if (!(cause instanceof Error) || !NEEDS_USER.test(sqlStateOf(cause))) throw cause;
       throw new FatalError(`PostgreSQL says: ${cause.message}`, { cause });
     } finally {
       clearTimeout(timer);
@@ -160,7 +160,10 @@ export class Session {
 }
 
 /** Terminates this user's other connections with this name, so that a frozen worker loses its slot and locks. */
-export async function evict(session: Session, applicationName: string): Promise<void> {
+export async function terminateOtherSessions(
+  session: PostgresSession,
+  applicationName: string,
+): Promise<void> {
   await session.query(
     `SELECT pg_terminate_backend(pid, 1000) FROM pg_stat_activity
      WHERE application_name = $1 AND usename = session_user AND datname = current_database() AND pid <> pg_backend_pid()`,

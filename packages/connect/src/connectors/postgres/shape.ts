@@ -3,14 +3,14 @@
  * catalog entries (its "shapes"). A rewrite or TRUNCATE gives the table a new data file, and each
  * catalog row's xmin shows which transaction wrote it.
  */
-import { typeOf } from './catalog.ts';
+import { resolveTypeSql } from './catalog.ts';
 import type { Table } from './catalog.ts';
-import type { Session } from './session.ts';
+import type { PostgresSession } from './session.ts';
 
 /** How many rows to check when a table has a new data file, to tell VACUUM FULL from ALTER TABLE or TRUNCATE. */
 const SAMPLE_ROWS = 10_000;
 
-export interface Shape {
+export interface TableShape {
   /** The snapshot's xmin: all transactions with a lower id had ended when the catalog was read. */
   readonly horizon: number;
   /** The key columns' names, types, order and collations as one string, to detect a change of the table's key. */
@@ -46,7 +46,7 @@ interface Leaf {
   readonly alteredBy: readonly string[];
 }
 
-export interface Alteration {
+export interface TableAlteration {
   readonly cause: string;
   /**
    * How the DDL affects a copy of the table that is built from the topic. `wrong`: the copy's keys
@@ -55,7 +55,7 @@ export interface Alteration {
    */
   readonly effect: 'wrong' | 'extra' | 'missing' | 'none';
   /** A column whose type was widened, as from integer to bigint. Its values must still be checked for changes. */
-  readonly widened?: Shape['columns'][number];
+  readonly widened?: TableShape['columns'][number];
 }
 
 /** The type changes, as "OLD to NEW", in which each value keeps its text and its JSON. */
@@ -78,7 +78,7 @@ const shapesSql = (oids: readonly number[]): string => `
   SELECT c.oid, pg_snapshot_xmin(pg_current_snapshot())::text::float8 AS horizon, relnatts AS "columnCount",
     keyed.*,
     (SELECT coalesce(json_agg(found ORDER BY attnum), '[]') FROM (
-      SELECT (SELECT format_type("typeOid", atttypmod) || CASE WHEN "isArray" THEN '[]' ELSE '' END FROM ${typeOf('atttypid')}) AS type,
+      SELECT (SELECT format_type("typeOid", atttypmod) || CASE WHEN "isArray" THEN '[]' ELSE '' END FROM ${resolveTypeSql('atttypid')}) AS type,
         attname AS name, attnum, xmin, atthasdef OR attidentity <> '' OR attname IN (
         SELECT attname FROM tree JOIN pg_attribute ON attrelid = member WHERE root = c.oid AND atthasmissing) AS "hasDefault"
       FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND attgenerated = '') found) AS columns,
@@ -101,11 +101,11 @@ const shapesSql = (oids: readonly number[]): string => `
     WHERE indrelid = c.oid AND CASE relreplident WHEN 'i' THEN indisreplident ELSE indisprimary END) keyed
   WHERE c.oid = ANY ('{${oids.join()}}')`;
 
-export async function shapesOf(
-  session: Session,
+export async function readTableShapes(
+  session: PostgresSession,
   tables: readonly Table[],
-): Promise<Map<number, Shape>> {
-  const rows = await session.query<Shape & { oid: number }>(
+): Promise<Map<number, TableShape>> {
+  const rows = await session.query<TableShape & { oid: number }>(
     shapesSql(tables.map(({ oid }) => oid)),
   );
   return new Map(rows.map(({ oid, ...shape }) => [oid, shape]));
@@ -113,10 +113,10 @@ export async function shapesOf(
 
 /** Works out how DDL between two catalog snapshots has affected a table's rows. In doubt, it assumes the worst. */
 export async function alterationOf(
-  session: Session,
+  session: PostgresSession,
   table: Table,
-  { earlier, now }: { readonly earlier: Shape; readonly now: Shape },
-): Promise<Alteration | undefined> {
+  { earlier, now }: { readonly earlier: TableShape; readonly now: TableShape },
+): Promise<TableAlteration | undefined> {
   const { widened, altered } = changedColumns(earlier, now);
   const isInKey = ({ name }: { name: string }): boolean => table.key.includes(name);
   const isKeyWidened =
@@ -146,7 +146,7 @@ export async function alterationOf(
   };
   const refiled = now.leaves.filter(({ oid, file }) => file !== (leavesThen.get(oid)?.file ?? oid));
   const changed = altered[0] ?? widened.find((column) => !isInKey(column)) ?? widened[0];
-  let widening: Alteration | undefined;
+  let widening: TableAlteration | undefined;
   const horizonAge = `age('${earlier.horizon % 2 ** 32}'::xid)`;
   let emptied: Leaf | undefined;
   for (const leaf of refiled) {
@@ -156,17 +156,17 @@ export async function alterationOf(
     // a harmless VACUUM FULL or CLUSTER. ALTER TABLE or TRUNCATE would leave only new ids.
     if (await hasRow(leaf, `${horizonAge} BETWEEN 0 AND age(xmin) - 1`, SAMPLE_ROWS)) continue;
     const isFilled = changed !== undefined && (await hasRow(leaf, 'true'));
-    if (isFilled && (altered.length > 0 || now.key === null)) return rewriteOf(changed);
+    if (isFilled && (altered.length > 0 || now.key === null)) return rewriteAlteration(changed);
     if (isFilled && isPartition)
       return {
         effect: 'wrong',
-        cause: `${rewriteOf(changed).cause}, which hides whether a partition was truncated`,
+        cause: `${rewriteAlteration(changed).cause}, which hides whether a partition was truncated`,
       };
     // A column got a wider type, and a USING clause may have changed its values too. Unless it is a
     // key column, report the effect `missing`, which makes the source copy the table again.
     if (changed && altered.length === 0 && now.key !== null)
       widening = {
-        ...rewriteOf(changed),
+        ...rewriteAlteration(changed),
         effect: isInKey(changed) ? 'none' : 'missing',
         widened: changed,
       };
@@ -204,17 +204,17 @@ export async function alterationOf(
   return widening;
 }
 
-export const rewriteOf = ({ name }: { readonly name: string }): Alteration => ({
+export const rewriteAlteration = ({ name }: { readonly name: string }): TableAlteration => ({
   effect: 'wrong',
   cause: `the column "${name}" was altered and the table was rewritten`,
 });
 
 /** The columns that got a wider type, and those that were altered in any other way. */
 function changedColumns(
-  earlier: Shape,
-  now: Shape,
-): Record<'widened' | 'altered', Shape['columns']> {
-  const widened: Shape['columns'][number][] = [];
+  earlier: TableShape,
+  now: TableShape,
+): Record<'widened' | 'altered', TableShape['columns']> {
+  const widened: TableShape['columns'][number][] = [];
   const altered: typeof widened = [];
   for (const column of now.columns) {
     const then = earlier.columns.find(({ attnum }) => attnum === column.attnum);
@@ -227,12 +227,16 @@ function changedColumns(
 }
 
 /** Returns `earlier`, updated with the new data files that the TRUNCATE in transaction `xid` gave the table. */
-export function afterTruncation(earlier: Shape, now: Shape, xid: number): Shape {
+export function shapeAfterTruncation(
+  earlier: TableShape,
+  now: TableShape,
+  xid: number,
+): TableShape {
   const leaves = byOid(earlier);
   for (const leaf of now.leaves)
     if (leaf.alteredBy.includes(String(xid))) leaves.set(leaf.oid, leaf);
   return { ...earlier, leaves: [...leaves.values()] };
 }
 
-const byOid = ({ leaves }: Shape): Map<number, Leaf> =>
+const byOid = ({ leaves }: TableShape): Map<number, Leaf> =>
   new Map(leaves.map((leaf) => [leaf.oid, leaf]));

@@ -10,25 +10,38 @@ import type {
   SinkVerification,
 } from '../../connector.ts';
 import { FatalError, RefusedError } from '../../errors.ts';
-import { checked, oneOrMore } from '../../pipeline/settings.ts';
-import { CONFLICT_TIMEOUT, ON_TRUNCATE } from '../../table-sink.ts';
+import { parseSettings, oneOrMore } from '../../pipeline/settings.ts';
+import { CONFLICT_TIMEOUT_SETTING, ON_TRUNCATE_SETTING } from '../../table-sink.ts';
 import type { DeferredStore, TableOptions, TableSink, TableWriter } from '../../table-sink.ts';
-import { addressOf, named } from '../../targets/targets.ts';
-import type { DatabaseState, Targeted } from '../../targets/targets.ts';
+import { databaseAddressOf, namedTargets } from '../../targets/targets.ts';
+import type { DatabaseState, ConnectorWithTargets } from '../../targets/targets.ts';
 import { decode } from '../../values.ts';
-import { describeTable, plainName, requireRights } from './catalog.ts';
+import { describeTable, normalizeTableName, requirePrivileges } from './catalog.ts';
 import type { Table } from './catalog.ts';
-import { COMPARE_TIMEOUTS, compare } from './compare.ts';
-import { CHUNK_KEYS, applyGroups, cascadeChecks, emptyTable } from './constraints.ts';
+import { COMPARE_TIMEOUTS, compareTable } from './compare.ts';
+import { CHUNK_KEYS, applyEditGroups, cascadeChecks, emptyTable } from './constraints.ts';
 import { DeferredTable } from './deferred-table.ts';
-import { castAll, identify, insertAll, keyColumns, textsOf, upsertAll } from './edits.ts';
-import type { Edit } from './edits.ts';
-import { KeyOwners, ownerOf } from './key-owners.ts';
-import { Offsets } from './offsets.ts';
-import type { Claim } from './offsets.ts';
-import { Pool } from './pool.ts';
-import { classified } from './refusals.ts';
-import { CONNECTION, STATE, Session, quoted, stateOf } from './session.ts';
+import {
+  checkCasts,
+  numberByKey,
+  insertAll,
+  keyColumns,
+  columnTextsOf,
+  upsertAll,
+} from './edits.ts';
+import type { RowEdit } from './edits.ts';
+import { KeyOwners, sourceRowIdOf } from './key-owners.ts';
+import { OffsetsTable } from './offsets.ts';
+import type { PartitionClaim } from './offsets.ts';
+import { SessionPool } from './pool.ts';
+import { asRefusalIfBadRecord } from './refusals.ts';
+import {
+  CONNECTION_SETTINGS,
+  SQLSTATE,
+  PostgresSession,
+  quoteIdentifier,
+  sqlStateOf,
+} from './session.ts';
 
 export const TEMPLATE = `# Writes JSON objects, or changes in Debezium's envelope, to a table. Tombstones delete.
 name: orders-to-postgres
@@ -46,13 +59,13 @@ sink:
 
 const SETTINGS = z
   .strictObject({
-    ...CONNECTION,
+    ...CONNECTION_SETTINGS,
     table: z.string().min(1),
     mode: z.enum(['upsert', 'insert']).default('upsert'),
     key: oneOrMore(z.string()).optional(),
     unknownFields: z.enum(['refuse', 'ignore']).default('refuse'),
-    onTruncate: ON_TRUNCATE,
-    conflictTimeout: CONFLICT_TIMEOUT,
+    onTruncate: ON_TRUNCATE_SETTING,
+    conflictTimeout: CONFLICT_TIMEOUT_SETTING,
     offsetsTable: z
       .string()
       .regex(/^([a-z_]\w*\.)?[a-z_]\w*$/i, 'use NAME or SCHEMA.NAME, with letters, digits and "_"')
@@ -62,7 +75,7 @@ const SETTINGS = z
 
 const CONNECTIONS_MAX = 4;
 
-type Use = <Result>(work: (session: Session) => Promise<Result>) => Promise<Result>;
+type Use = <Result>(work: (session: PostgresSession) => Promise<Result>) => Promise<Result>;
 
 const upsert: typeof insertAll = async (session, table, edits) =>
   upsertAll(session, table, edits, { beforeDeleting: await cascadeChecks(session, table, edits) });
@@ -71,19 +84,19 @@ export function create(
   settings: Readonly<Record<string, unknown>>,
   context: ConnectorContext,
 ): Sink<Row> {
-  return new PostgresSink(checked(SETTINGS, settings), context);
+  return new PostgresSink(parseSettings(SETTINGS, settings), context);
 }
 
-class PostgresSink implements TableSink, Targeted {
-  readonly targets: Targeted['targets'];
-  readonly database: NonNullable<Targeted['database']>;
+class PostgresSink implements TableSink, ConnectorWithTargets {
+  readonly targets: ConnectorWithTargets['targets'];
+  readonly database: NonNullable<ConnectorWithTargets['database']>;
   readonly tableOptions: TableOptions;
   readonly #settings: z.infer<typeof SETTINGS>;
   readonly #context: ConnectorContext;
   readonly #earlierKeys: EarlierKeys;
-  readonly #offsets: Offsets;
-  readonly #openers = new Pool(() => this.#session(), 1);
-  readonly #pool = new Pool(() => this.#session(), CONNECTIONS_MAX);
+  readonly #offsets: OffsetsTable;
+  readonly #openers = new SessionPool(() => this.#session(), 1);
+  readonly #pool = new SessionPool(() => this.#session(), CONNECTIONS_MAX);
 
   constructor(settings: z.infer<typeof SETTINGS>, context: ConnectorContext) {
     this.#settings = settings;
@@ -93,12 +106,12 @@ class PostgresSink implements TableSink, Targeted {
       onTruncate: settings.onTruncate,
       conflictTimeoutMs: settings.conflictTimeout,
     };
-    this.targets = named('writes', 'table', [plainName(settings.table)]);
+    this.targets = namedTargets('writes', 'table', [normalizeTableName(settings.table)]);
     this.database = {
-      address: `${addressOf(settings.url)} ${settings.offsetsTable}`,
+      address: `${databaseAddressOf(settings.url)} ${settings.offsetsTable}`,
       inspect: (_, signal) => this.#openers.use(signal, (session) => this.#inspect(session)),
     };
-    this.#offsets = new Offsets({ pipeline: context.name, table: settings.offsetsTable });
+    this.#offsets = new OffsetsTable({ pipeline: context.name, table: settings.offsetsTable });
   }
 
   convert(record: SinkRecord): Row {
@@ -116,7 +129,7 @@ class PostgresSink implements TableSink, Targeted {
     });
     const use: Use = (work) =>
       this.#pool.use(signal, work).catch((error: unknown) => {
-        throw classified(error);
+        throw asRefusalIfBadRecord(error);
       });
     const { offsetsTable, mode } = this.#settings;
     const scope = { offsetsTable, pipeline: this.#context.name, topicId: partition.topicId };
@@ -144,7 +157,12 @@ class PostgresSink implements TableSink, Targeted {
     };
   }
 
-  #store(claim: Claim, deferred: DeferredTable, owners: KeyOwners, use: Use): DeferredStore {
+  #store(
+    claim: PartitionClaim,
+    deferred: DeferredTable,
+    owners: KeyOwners,
+    use: Use,
+  ): DeferredStore {
     return {
       chunkKeys: CHUNK_KEYS,
       ids: () => use((session) => deferred.ids(session)),
@@ -175,7 +193,7 @@ class PostgresSink implements TableSink, Targeted {
               table,
               groups.flatMap(({ rows }) => rows),
             );
-            const edits: Edit[][] = [];
+            const edits: RowEdit[][] = [];
             try {
               for (const { rows } of groups)
                 edits.push(owners.feasible(this.#checkedEdits(table, rows)));
@@ -185,8 +203,9 @@ class PostgresSink implements TableSink, Targeted {
               return false;
             }
             refused = new Map();
-            const admitted = await owners.admit(session, table, edits, refused);
-            if (refused.size === 0) refused = await applyGroups(session, table, admitted, options);
+            const admitted = await owners.dropSupersededEdits(session, table, edits, refused);
+            if (refused.size === 0)
+              refused = await applyEditGroups(session, table, admitted, options);
             return refused.size === 0;
           });
           return refused;
@@ -195,11 +214,11 @@ class PostgresSink implements TableSink, Targeted {
   }
 
   /** Returns an id for each change. Changes to the same table row get the same id, even if its key was updated. */
-  async #identify(session: Session, rows: readonly Row[]): Promise<unknown[]> {
+  async #identify(session: PostgresSession, rows: readonly Row[]): Promise<unknown[]> {
     const described = await this.#describe(session);
     const table = { ...described, columns: keyColumns(described) };
     const edits = rows.map((row) => this.#editsOf(table, row));
-    const ids = await identify(session, table, edits.flat());
+    const ids = await numberByKey(session, table, edits.flat());
     const joined = new Map<unknown, unknown>();
     const rootOf = (id: unknown): unknown => (joined.has(id) ? rootOf(joined.get(id)) : id);
     let at = 0;
@@ -224,7 +243,7 @@ class PostgresSink implements TableSink, Targeted {
   checkRow(row: Row, signal: AbortSignal): Promise<void> {
     return this.#pool.use(signal, async (session) => {
       const table = await this.#describe(session);
-      await castAll(session, table, this.#checkedEdits(table, [row]));
+      await checkCasts(session, table, this.#checkedEdits(table, [row]));
     });
   }
 
@@ -247,12 +266,12 @@ class PostgresSink implements TableSink, Targeted {
       async (session) => {
         const table = await this.#describe(session);
         const problems = new Set<string>();
-        const editsOf = (rows: readonly Row[]): Edit[] => {
+        const editsOf = (rows: readonly Row[]): RowEdit[] => {
           for (const problem of this.#unknownFields(table, rows)) problems.add(problem);
           return rows.flatMap((row) => this.#editsOf(table, row));
         };
         const { logger } = this.#context;
-        async function* edits(): AsyncIterable<Edit[]> {
+        async function* edits(): AsyncIterable<RowEdit[]> {
           for (const range of verification.ranges) {
             const owners = new KeyOwners(
               {
@@ -264,11 +283,11 @@ class PostgresSink implements TableSink, Targeted {
             );
             for await (const rows of verification.read(range)) {
               await owners.prepare(session, table, rows);
-              yield* await owners.admit(session, table, [editsOf(rows)]);
+              yield* await owners.dropSupersededEdits(session, table, [editsOf(rows)]);
             }
           }
         }
-        await compare(session, table, edits(), verification);
+        await compareTable(session, table, edits(), verification);
         for (const problem of problems) verification.differs('different', problem);
       },
     );
@@ -279,31 +298,33 @@ class PostgresSink implements TableSink, Targeted {
     return Promise.resolve(this.#pool.close());
   }
 
-  async #inspect(session: Session): Promise<DatabaseState> {
+  async #inspect(session: PostgresSession): Promise<DatabaseState> {
     const { table } = this.#settings;
     const { oid } = await describeTable(session, table);
     return {
       ...(await this.#offsets.inspect(session)),
-      tableIds: { [plainName(table)]: `${oid}` },
+      tableIds: { [normalizeTableName(table)]: `${oid}` },
     };
   }
 
-  #session(timeout = this.#settings.timeout): Session {
-    return new Session({ ...this.#settings, timeout }, this.#context);
+  #session(timeout = this.#settings.timeout): PostgresSession {
+    return new PostgresSession({ ...this.#settings, timeout }, this.#context);
   }
 
   /** Writes the rows. The table is described each time, so that a change of its columns needs no restart. */
-  async #write(session: Session, rows: readonly Row[], owners: KeyOwners): Promise<void> {
+  async #write(session: PostgresSession, rows: readonly Row[], owners: KeyOwners): Promise<void> {
     if (rows.length === 0) return;
     const table = await this.#describe(session);
     const edits = this.#checkedEdits(table, rows);
     if (this.#settings.mode === 'insert') return insertAll(session, table, edits);
     await owners.prepare(session, table, rows);
-    const [admitted = []] = await owners.admit(session, table, [owners.feasible(edits)]);
+    const [admitted = []] = await owners.dropSupersededEdits(session, table, [
+      owners.feasible(edits),
+    ]);
     await upsert(session, table, admitted);
   }
 
-  #checkedEdits(table: Table, rows: readonly Row[]): Edit[] {
+  #checkedEdits(table: Table, rows: readonly Row[]): RowEdit[] {
     for (const problem of this.#unknownFields(table, rows))
       throw new RefusedError(`${problem}; add it, or set unknownFields: ignore`);
     refuseMicroseconds(table, rows);
@@ -317,43 +338,43 @@ class PostgresSink implements TableSink, Targeted {
         if (!known.has(name)) yield `${sql} has no column ${JSON.stringify(name)}`;
   }
 
-  #editsOf(table: Table, change: Row): Edit[] {
-    const owner = this.#settings.mode === 'upsert' ? ownerOf(table, change) : undefined;
+  #editsOf(table: Table, change: Row): RowEdit[] {
+    const owner = this.#settings.mode === 'upsert' ? sourceRowIdOf(table, change) : undefined;
     const edits = this.#rowEdits(table, change, owner !== undefined);
     return owner ? edits.map((edit) => ({ ...edit, owner })) : edits;
   }
 
-  #rowEdits(table: Table, change: Row, knowsOwners: boolean): Edit[] {
+  #rowEdits(table: Table, change: Row, knowsOwners: boolean): RowEdit[] {
     const isAppended = this.#settings.mode === 'insert' && change.row !== null;
     const earlier = isAppended
       ? undefined
       : this.#earlierKeys.of(change, table.key, { knowsOwners });
     if (earlier === undefined) return [this.#editOf(table, change)];
-    const deletion = { isDeletion: true, isCaptured: true, texts: textsOf(table, earlier) };
+    const deletion = { isDeletion: true, isCaptured: true, texts: columnTextsOf(table, earlier) };
     if (change.row === null) return [deletion];
     const moves = changesKey(change.row, earlier);
     return [...(moves ? [deletion] : []), this.#editOf(table, change)];
   }
 
-  #editOf(table: Table, { record, row: fields, op }: Row): Edit {
+  #editOf(table: Table, { record, row: fields, op }: Row): RowEdit {
     const { key, sql } = table;
     if (
       fields !== null &&
       (this.#settings.mode === 'insert' ||
         key.every((name) => Object.hasOwn(fields, name) && fields[name] !== null))
     )
-      return { isDeletion: false, texts: textsOf(table, fields) };
+      return { isDeletion: false, texts: columnTextsOf(table, fields) };
     if (key.length === 0) throw new RefusedError(`it is a deletion, but ${sql} has no primary key`);
     const values = keyOf(record, fields, key);
     const keyFields = Object.fromEntries(key.map((name, at) => [name, values[at]]));
     return {
       isDeletion: fields === null,
       isCaptured: op !== undefined,
-      texts: textsOf(table, { ...fields, ...keyFields }),
+      texts: columnTextsOf(table, { ...fields, ...keyFields }),
     };
   }
 
-  async #describe(session: Session): Promise<Table> {
+  async #describe(session: PostgresSession): Promise<Table> {
     const described = await describeTable(session, this.#settings.table);
     const { mode, key = described.key } = this.#settings;
     const table = { ...described, key };
@@ -364,10 +385,10 @@ class PostgresSink implements TableSink, Targeted {
     );
   }
 
-  async #requireWritable(session: Session): Promise<Table> {
+  async #requireWritable(session: PostgresSession): Promise<Table> {
     const table = await this.#describe(session);
     const isUpsert = this.#settings.mode === 'upsert';
-    await requireRights(
+    await requirePrivileges(
       session,
       table.sql,
       isUpsert
@@ -377,11 +398,11 @@ class PostgresSink implements TableSink, Targeted {
           : ['INSERT'],
     );
     if (!isUpsert) return table;
-    const key = table.key.map(quoted).join(', ');
+    const key = table.key.map(quoteIdentifier).join(', ');
     await session
       .query(`EXPLAIN INSERT INTO ${table.sql} DEFAULT VALUES ON CONFLICT (${key}) DO NOTHING`)
       .catch((error: unknown) => {
-        if (stateOf(error) !== STATE.invalidColumnReference) throw error;
+        if (sqlStateOf(error) !== SQLSTATE.invalidColumnReference) throw error;
         throw new FatalError(
           `an upsert needs a unique key; run: CREATE UNIQUE INDEX ON ${table.sql} (${key})`,
         );

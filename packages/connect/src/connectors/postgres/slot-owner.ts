@@ -7,16 +7,16 @@ import { databaseId } from './catalog.ts';
 import type { Table } from './catalog.ts';
 import { parseLsn } from './pgoutput.ts';
 import { NO_LSN } from './positions.ts';
-import type { Position } from './positions.ts';
-import type { Session } from './session.ts';
+import type { PostgresPosition } from './positions.ts';
+import type { PostgresSession } from './session.ts';
 import { describeSlot } from './slot.ts';
-import type { Slot } from './slot.ts';
+import type { ReplicationSlot } from './slot.ts';
 
 /** Returns the name of the pipeline's own slot in this database, if `log`, its position in the WAL, records one. */
 export async function recordedSlot(
-  session: Session,
+  session: PostgresSession,
   configured: string,
-  log: Position | undefined,
+  log: PostgresPosition | undefined,
 ): Promise<string | undefined> {
   if (log === undefined) return undefined;
   if (log.slot !== undefined)
@@ -28,9 +28,9 @@ export async function recordedSlot(
 
 /** Throws if the pipeline would read a slot that is not its own, or leave its own behind. */
 export async function requireOwnSlot(
-  session: Session,
+  session: PostgresSession,
   name: string,
-  log: Position | undefined,
+  log: PostgresPosition | undefined,
 ): Promise<void> {
   const recorded = log?.slot?.name ?? name;
   if (recorded !== name)
@@ -40,21 +40,22 @@ export async function requireOwnSlot(
   // An upgrade of PostgreSQL can give the database a new id. The slot then still fits the position.
   const slot = await describeSlot(session, name);
   if (slot === undefined || (await recordedSlot(session, name, log)) === name) return;
-  if (log === undefined || (log.slot !== undefined && !fits(log, slot))) throw unrecorded(name);
+  if (log === undefined || (log.slot !== undefined && !fits(log, slot)))
+    throw foreignSlotError(name);
 }
 
 /** Whether the slot has the changes from this position on. */
-const fits = ({ lsn }: Position, { confirmed, logEnd }: Slot): boolean =>
+const fits = ({ lsn }: PostgresPosition, { confirmed, logEnd }: ReplicationSlot): boolean =>
   parseLsn(confirmed ?? NO_LSN) <= parseLsn(lsn) && parseLsn(lsn) <= parseLsn(logEnd);
 
-export const unrecorded = (slot: string): FatalError =>
+export const foreignSlotError = (slot: string): FatalError =>
   new FatalError(
     `the slot ${slot} exists, but this pipeline has not created it from this cluster. It may belong to a pipeline of another cluster, which would lose changes without it. Check the cluster and "url", or choose another name with "slot". If no pipeline needs the slot, a reset with --drop-unrecorded drops it`,
   );
 
 /** Warns of idle slots that were made for the same tables, as a renamed pipeline leaves one behind. */
 export async function idleSlotWarnings(
-  session: Session,
+  session: PostgresSession,
   own: string,
   tables: readonly Table[],
 ): Promise<string[]> {

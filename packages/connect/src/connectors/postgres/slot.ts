@@ -2,13 +2,13 @@
 import { randomBytes } from 'node:crypto';
 import { FatalError } from '../../errors.ts';
 import { parseLsn } from './pgoutput.ts';
-import { quoted } from './session.ts';
-import type { Session } from './session.ts';
+import { quoteIdentifier } from './session.ts';
+import type { PostgresSession } from './session.ts';
 
-export const BEGIN_ANEW =
+export const RESET_ADVICE =
   'To begin with a new copy, run "relevo connect reset". Sinks need onTruncate: apply, to remove the rows that went meanwhile';
 
-export interface Slot {
+export interface ReplicationSlot {
   /** The slot's confirmed LSN, or `null` while the slot is being created. */
   readonly confirmed: string | null;
   readonly isLost: boolean;
@@ -16,7 +16,7 @@ export interface Slot {
   readonly retained: string;
 }
 
-export async function requireReplication(session: Session): Promise<void> {
+export async function requireReplication(session: PostgresSession): Promise<void> {
   const { problem, isStandby } = await session.one<{ problem: string | null; isStandby: boolean }>(
     `SELECT pg_is_in_recovery() AS "isStandby", CASE
        WHEN current_setting('server_version_num')::int < 140000 THEN 'it needs PostgreSQL 14 or later'
@@ -32,8 +32,11 @@ export async function requireReplication(session: Session): Promise<void> {
   if (problem !== null) throw new FatalError(problem);
 }
 
-export async function describeSlot(session: Session, name: string): Promise<Slot | undefined> {
-  const [slot] = await session.query<Slot & { isHere: boolean }>(
+export async function describeSlot(
+  session: PostgresSession,
+  name: string,
+): Promise<ReplicationSlot | undefined> {
+  const [slot] = await session.query<ReplicationSlot & { isHere: boolean }>(
     `SELECT confirmed_flush_lsn AS confirmed, wal_status = 'lost' AS "isLost", pg_current_wal_lsn() AS "logEnd",
        pg_size_pretty(pg_current_wal_lsn() - restart_lsn) AS retained, database = current_database() AS "isHere"
      FROM pg_replication_slots WHERE slot_name = $1`,
@@ -46,10 +49,14 @@ export async function describeSlot(session: Session, name: string): Promise<Slot
 }
 
 /** Throws unless the slot has all changes from `lsn` on. PostgreSQL would silently begin with later ones. */
-export function requireChangesFrom(lsn: string, name: string, slot: Slot | undefined): void {
+export function requireChangesFrom(
+  lsn: string,
+  name: string,
+  slot: ReplicationSlot | undefined,
+): void {
   const lost = (why: string, more = ''): Error =>
     new FatalError(
-      `the slot ${name} ${why}, so changes after ${lsn} may be lost. ${BEGIN_ANEW}${more}`,
+      `the slot ${name} ${why}, so changes after ${lsn} may be lost. ${RESET_ADVICE}${more}`,
     );
   // Advise deleting the topics after a database restore. New LSNs can then be lower than those in
   // the topics, which would mislead sinks, because they order changes and truncations by LSN.
@@ -68,10 +75,10 @@ export function requireChangesFrom(lsn: string, name: string, slot: Slot | undef
 
 /** Begins a snapshot transaction and returns its LSN. With `name`, also creates a replication slot at that LSN. */
 export async function beginSnapshot(
-  replication: Session,
+  replication: PostgresSession,
   name: string | undefined,
 ): Promise<string> {
-  const slot = quoted(name ?? `relevo_copy_${randomBytes(8).toString('hex')}`);
+  const slot = quoteIdentifier(name ?? `relevo_copy_${randomBytes(8).toString('hex')}`);
   await replication.query('BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ');
   const created = await replication
     .one<{ consistent_point: string }>(

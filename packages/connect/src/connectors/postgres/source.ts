@@ -12,34 +12,34 @@ import type {
   SourceVerification,
 } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
-import { checked, flag, oneOrMore } from '../../pipeline/settings.ts';
-import { named } from '../../targets/targets.ts';
-import type { ResetPlan, Targeted } from '../../targets/targets.ts';
-import { Capture, STATUS_INTERVAL_MS } from './capture.ts';
-import { describeTable, plainName } from './catalog.ts';
+import { parseSettings, booleanSetting, oneOrMore } from '../../pipeline/settings.ts';
+import { namedTargets } from '../../targets/targets.ts';
+import type { ResetPlan, ConnectorWithTargets } from '../../targets/targets.ts';
+import { PostgresCapture, STATUS_INTERVAL_MS } from './capture.ts';
+import { describeTable, normalizeTableName } from './catalog.ts';
 import type { Table } from './catalog.ts';
-import { COMPARE_TIMEOUTS, compare } from './compare.ts';
+import { COMPARE_TIMEOUTS, compareTable } from './compare.ts';
 import { copyTable, estimateRows } from './copy.ts';
-import { envelopeFormat, topicOf } from './envelope.ts';
-import { normalFormsOf, usesOnePartition } from './equal-keys.ts';
-import { Inspector } from './inspector.ts';
+import { envelopeFormat, tableTopicName } from './envelope.ts';
+import { keyNormalizersOf, usesOnePartition } from './equal-keys.ts';
+import { DdlMonitor } from './inspector.ts';
 import { outboxFormat, requireOutbox } from './outbox.ts';
-import { LOG, Positions } from './positions.ts';
-import type { Position } from './positions.ts';
+import { WAL_POSITION_KEY, PositionTracker } from './positions.ts';
+import type { PostgresPosition } from './positions.ts';
 import {
   dropPublication,
-  identityWarning,
-  publish,
-  requireChildren,
+  replicaIdentityWarning,
+  ensurePublication,
+  requireChildTablesCaptured,
   requirePublishable,
 } from './publication.ts';
-import { replay } from './replay.ts';
-import { sampler } from './row-sample.ts';
-import type { Selection } from './selection.ts';
-import { CONNECTION, STATE, Session, stateOf } from './session.ts';
+import { replayAsEdits } from './replay.ts';
+import { rowSampler } from './row-sample.ts';
+import type { TableSelection } from './selection.ts';
+import { CONNECTION_SETTINGS, SQLSTATE, PostgresSession, sqlStateOf } from './session.ts';
 import type { SessionOptions } from './session.ts';
-import { idleSlotWarnings, recordedSlot, requireOwnSlot, unrecorded } from './slot-owner.ts';
-import { BEGIN_ANEW, describeSlot, requireReplication } from './slot.ts';
+import { idleSlotWarnings, recordedSlot, requireOwnSlot, foreignSlotError } from './slot-owner.ts';
+import { RESET_ADVICE, describeSlot, requireReplication } from './slot.ts';
 
 export const TEMPLATE = `# Copies tables, then follows their changes. PostgreSQL needs wal_level = logical.
 name: shop
@@ -56,9 +56,9 @@ source:
 
 const SETTINGS = z
   .strictObject({
-    ...CONNECTION,
+    ...CONNECTION_SETTINGS,
     tables: oneOrMore(z.string().min(1)).default([]),
-    copy: flag.default(true),
+    copy: booleanSetting.default(true),
     onAlter: z.enum(['stop', 'copy', 'ignore']).optional(),
     outboxTable: z.string().min(1).optional(),
     outboxPrefix: z.string().min(1).optional(),
@@ -78,13 +78,13 @@ const RELEASE_MS = 2_000;
 export function create(
   settings: Readonly<Record<string, unknown>>,
   context: ConnectorContext,
-): Source<Position> {
+): Source<PostgresPosition> {
   const slot = `relevo_${context.name.toLowerCase().replaceAll('-', '_')}`;
-  return new PostgresSource(checked(SETTINGS, { slot, ...settings }), context);
+  return new PostgresSource(parseSettings(SETTINGS, { slot, ...settings }), context);
 }
 
-class PostgresSource implements Source<Position>, Targeted {
-  readonly targets: Targeted['targets'];
+class PostgresSource implements Source<PostgresPosition>, ConnectorWithTargets {
+  readonly targets: ConnectorWithTargets['targets'];
   readonly pollIntervalMs = STATUS_INTERVAL_MS;
   readonly #settings: z.infer<typeof SETTINGS>;
   readonly #context: ConnectorContext;
@@ -93,27 +93,27 @@ class PostgresSource implements Source<Position>, Targeted {
     this.#settings = settings;
     this.#context = context;
     const tables = settings.tables.concat(settings.outboxTable ?? []);
-    this.targets = named(
+    this.targets = namedTargets(
       'reads',
       'table',
-      tables.map((name) => plainName(name.replace(ONLY, ''))),
+      tables.map((name) => normalizeTableName(name.replace(ONLY, ''))),
     );
   }
 
   async *read(
-    stored: ReadonlyMap<string, Position>,
+    stored: ReadonlyMap<string, PostgresPosition>,
     signal: AbortSignal,
     topics?: SourceTopics,
-  ): AsyncIterable<SourceBatch<Position>> {
-    for (const positions = new Positions(stored); ;)
+  ): AsyncIterable<SourceBatch<PostgresPosition>> {
+    for (const positions = new PositionTracker(stored); ;)
       yield* this.#capture(positions, signal, topics);
   }
 
   async *#capture(
-    positions: Positions,
+    positions: PositionTracker,
     signal: AbortSignal,
     topics: SourceTopics | undefined,
-  ): AsyncIterable<SourceBatch<Position>> {
+  ): AsyncIterable<SourceBatch<PostgresPosition>> {
     const sessions = {
       session: this.#session(),
       snapshot: this.#session({ replication: 'database' }),
@@ -130,7 +130,7 @@ class PostgresSource implements Source<Position>, Targeted {
         pipeline,
       };
       for (const warning of await warningsOf(sessions.session, options)) logger.warn(warning, {});
-      yield* new Capture(options, { ...sessions, positions, topics, signal, logger }).run();
+      yield* new PostgresCapture(options, { ...sessions, positions, topics, signal, logger }).run();
     } finally {
       stopListening();
       close();
@@ -139,7 +139,7 @@ class PostgresSource implements Source<Position>, Targeted {
 
   check(
     signal: AbortSignal,
-    stored?: ReadonlyMap<string, Position>,
+    stored?: ReadonlyMap<string, PostgresPosition>,
   ): Promise<(string | CheckWarning)[]> {
     const { slot: name } = this.#settings;
     return this.#session().use(signal, async (session) => {
@@ -148,10 +148,10 @@ class PostgresSource implements Source<Position>, Targeted {
       await this.#session({ replication: 'database' }).use(signal, (each) =>
         each.query('IDENTIFY_SYSTEM'),
       );
-      await publish(session, name, tables, 'ROLLBACK');
+      await ensurePublication(session, name, tables, 'ROLLBACK');
       const slot = await describeSlot(session, name);
-      if (slot?.isLost) throw new FatalError(`the slot ${name} was invalidated. ${BEGIN_ANEW}`);
-      if (stored !== undefined) await requireOwnSlot(session, name, stored.get(LOG));
+      if (slot?.isLost) throw new FatalError(`the slot ${name} was invalidated. ${RESET_ADVICE}`);
+      if (stored !== undefined) await requireOwnSlot(session, name, stored.get(WAL_POSITION_KEY));
       const found = [
         `the slot ${name} ${slot ? `keeps ${slot.retained} of the log` : 'does not exist; the first run creates it'}`,
       ];
@@ -160,12 +160,12 @@ class PostgresSource implements Source<Position>, Targeted {
           `${table.sql}: about ${await estimateRows(session, [table])} rows, key: ${table.key.join(', ') || 'none'}`,
         );
       const { logger } = this.#context;
-      const inspector = new Inspector(selection, {
+      const inspector = new DdlMonitor(selection, {
         session,
-        positions: new Positions(stored ?? new Map()),
+        positions: new PositionTracker(stored ?? new Map()),
         logger,
       });
-      if (stored?.has(LOG)) await inspector.inspect();
+      if (stored?.has(WAL_POSITION_KEY)) await inspector.inspect();
       const warnings = [
         ...(await warningsOf(session, { ...selection, slot: name })),
         ...[...inspector.pending].map(
@@ -200,17 +200,17 @@ class PostgresSource implements Source<Position>, Targeted {
   }
 
   planReset(
-    positions: ReadonlyMap<string, Position>,
+    positions: ReadonlyMap<string, PostgresPosition>,
     { dropUnrecorded }: { readonly dropUnrecorded: boolean },
   ): Promise<ResetPlan> {
     const { slot } = this.#settings;
     return this.#session().use(undefined, async (session) => {
-      const recorded = await recordedSlot(session, slot, positions.get(LOG));
+      const recorded = await recordedSlot(session, slot, positions.get(WAL_POSITION_KEY));
       const names = [...new Set([recorded ?? slot, slot])];
       const deletes: string[] = [];
       for (const name of names) {
         if (!(await describeSlot(session, name))) continue;
-        if (name !== recorded && !dropUnrecorded) throw unrecorded(name);
+        if (name !== recorded && !dropUnrecorded) throw foreignSlotError(name);
         deletes.push(`replication slot ${name}`);
       }
       const execute = async (): Promise<void> => {
@@ -227,7 +227,7 @@ class PostgresSource implements Source<Position>, Targeted {
         session.query('SELECT pg_drop_replication_slot($1)', slot);
       if (await describeSlot(session, slot))
         await drop().catch((error: unknown) => {
-          if (stateOf(error) !== STATE.objectInUse) throw error;
+          if (sqlStateOf(error) !== SQLSTATE.objectInUse) throw error;
           return sleep(RELEASE_MS).then(drop);
         });
       await dropPublication(session, slot);
@@ -237,7 +237,7 @@ class PostgresSource implements Source<Position>, Targeted {
   verify(verification: SourceVerification): Promise<void> {
     const { tables, timeout } = this.#settings;
     if (tables.length === 0) throw new FatalError('an outbox keeps no rows to compare');
-    // `compare` reports how the table differs from the topic. A source needs the opposite view, so
+    // `compareTable` reports how the table differs from the topic. A source needs the opposite view, so
     // swap the kinds: an extra row in the table is missing from the topic.
     const kinds = {
       missing: 'extra',
@@ -251,19 +251,24 @@ class PostgresSource implements Source<Position>, Targeted {
       verification.signal,
       async (session) => {
         for (const table of (await describeAll(session, tables)).tables) {
-          const edits = replay(table, () => verification.read(topicOf(this.#context.name, table)));
-          for (const column of await compare(session, table, edits, { ...verification, differs }))
+          const edits = replayAsEdits(table, () =>
+            verification.read(tableTopicName(this.#context.name, table)),
+          );
+          for (const column of await compareTable(session, table, edits, {
+            ...verification,
+            differs,
+          }))
             differs('different', `${table.sql}: no record has ${JSON.stringify(column.name)}`);
         }
       },
     );
   }
 
-  #session(options: Partial<SessionOptions> = {}): Session {
-    return new Session({ ...this.#settings, ...options }, this.#context);
+  #session(options: Partial<SessionOptions> = {}): PostgresSession {
+    return new PostgresSession({ ...this.#settings, ...options }, this.#context);
   }
 
-  async #select(session: Session, positions?: Positions): Promise<Selection> {
+  async #select(session: PostgresSession, positions?: PositionTracker): Promise<TableSelection> {
     const { outboxTable, outboxPrefix, copy, onAlter = copy ? 'stop' : 'ignore' } = this.#settings;
     const { name: pipeline, encodesKeys = false } = this.#context;
     await requireReplication(session);
@@ -273,7 +278,9 @@ class PostgresSource implements Source<Position>, Targeted {
     );
     for (const table of tables) {
       await requirePublishable(session, table);
-      const twin = tables.find((each) => topicOf(pipeline, each) === topicOf(pipeline, table));
+      const twin = tables.find(
+        (each) => tableTopicName(pipeline, each) === tableTopicName(pipeline, table),
+      );
       if (twin && twin !== table)
         throw new FatalError(
           `${twin.sql} and ${table.sql} would have the same topic; remove one, or give it its own pipeline`,
@@ -281,12 +288,16 @@ class PostgresSource implements Source<Position>, Targeted {
     }
     const outbox = outboxTable === undefined ? undefined : tables.at(-1);
     if (outbox) requireOutbox(outbox);
-    const formatOf: Selection['formatOf'] = (table, layout = table) => {
+    const formatOf: TableSelection['formatOf'] = (table, layout = table) => {
       if (table.oid === outbox?.oid) return outboxFormat(layout);
       const isByValue = positions?.get(table.sql).isPartitionedByValue;
-      const format = envelopeFormat(pipeline, layout, isByValue ? normalFormsOf(table) : undefined);
+      const format = envelopeFormat(
+        pipeline,
+        layout,
+        isByValue ? keyNormalizersOf(table) : undefined,
+      );
       if (positions === undefined) return format;
-      const keepSample = sampler(layout, positions);
+      const keepSample = rowSampler(layout, positions);
       return (change, origin, into) => {
         keepSample(change);
         format(change, origin, into);
@@ -297,8 +308,8 @@ class PostgresSource implements Source<Position>, Targeted {
 }
 
 async function warningsOf(
-  session: Session,
-  { tables, outbox, slot }: Selection & { readonly slot: string },
+  session: PostgresSession,
+  { tables, outbox, slot }: TableSelection & { readonly slot: string },
 ): Promise<string[]> {
   const warnings = await idleSlotWarnings(session, slot, tables);
   for (const table of tables.filter((each) => each !== outbox)) {
@@ -307,19 +318,19 @@ async function warningsOf(
       warnings.push(
         `the records lack the generated columns of ${sql}: ${generated.join(', ')}. Let the target generate them too, or compute them in a transform`,
       );
-    const warning = await identityWarning(session, table);
+    const warning = await replicaIdentityWarning(session, table);
     if (warning !== undefined) warnings.push(warning);
   }
   return warnings;
 }
 
 async function describeAll(
-  session: Session,
+  session: PostgresSession,
   names: readonly string[],
-): Promise<Pick<Selection, 'tables' | 'childless'>> {
+): Promise<Pick<TableSelection, 'tables' | 'childless'>> {
   const tables: Table[] = [];
   for (const name of names) tables.push(await describeTable(session, name.replace(ONLY, '')));
   const described = { tables, childless: tables.filter((_, at) => ONLY.test(names[at] ?? '')) };
-  await requireChildren(session, described);
+  await requireChildTablesCaptured(session, described);
   return described;
 }

@@ -8,7 +8,7 @@ type ToJson = (text: string) => string;
 
 const ARRAY_TOKEN = /[{}]|"([^"\\]*(?:\\.[^"\\]*)*)"|[^{},]+/gs;
 
-export const bytesOf = (bytea: string): Buffer => Buffer.from(bytea.slice('\\x'.length), 'hex');
+export const parseBytea = (bytea: string): Buffer => Buffer.from(bytea.slice('\\x'.length), 'hex');
 
 export function jsonWriter({ typeName, isArray }: ValueType): ToJson {
   const scalar = scalarWriter(typeName);
@@ -33,14 +33,14 @@ function scalarWriter(typeName: string): ToJson {
     case 'boolean':
       return (text) => String(text === 't');
     case 'bytea':
-      return (text) => `"${bytesOf(text).toString('base64')}"`;
+      return (text) => `"${parseBytea(text).toString('base64')}"`;
     default:
       return JSON.stringify;
   }
 }
 
 /** Converts a JSON value to PostgreSQL's text format for this column. Throws a RefusedError if it cannot. */
-export function inputOf(value: unknown, column: Column): string | null {
+export function toPostgresText(value: unknown, column: Column): string | null {
   if (value === null) return null;
   if (!column.isArray) return scalarInput(value, column);
   const element = (each: unknown): string => {

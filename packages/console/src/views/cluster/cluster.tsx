@@ -2,11 +2,11 @@ import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useQuery } from '../../api/use-query.ts';
 import { Badge, Card, Page, Stats } from '../../components/layout.tsx';
-import { Empty, Loaded, Notice } from '../../components/states.tsx';
+import { EmptyState, WhenLoaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { count, duration, plural, time } from '../../lib/format.ts';
-import { LiveMap } from './live-map.tsx';
-import { Traffic } from './traffic.tsx';
+import { formatCount, formatDuration, plural, formatTime } from '../../lib/format.ts';
+import { BrokerMap } from './live-map.tsx';
+import { TrafficCharts } from './traffic.tsx';
 
 type Description = Output<'describeCluster'>;
 
@@ -16,7 +16,7 @@ export function Cluster(): VNode {
   const activity = useQuery('describeActivity', {}, 2_000);
   return (
     <Page title="Cluster" query={cluster} status={cluster.data && <Health {...cluster.data} />}>
-      <Loaded query={cluster}>
+      <WhenLoaded query={cluster}>
         {(data) => (
           <>
             {wrongClocksOf(data).map(({ problem, advice }) => (
@@ -42,27 +42,29 @@ export function Cluster(): VNode {
             <Stats
               of={{
                 'Brokers up': `${data.brokers.filter(({ fenced }) => !fenced).length} of ${data.brokers.length}`,
-                Topics: count(data.topics),
-                Partitions: count(data.partitions),
-                'Under-replicated': count(data.underReplicated),
-                Offline: count(data.offline),
-                'Not on preferred leader': count(data.notPreferred),
+                Topics: formatCount(data.topics),
+                Partitions: formatCount(data.partitions),
+                'Under-replicated': formatCount(data.underReplicated),
+                Offline: formatCount(data.offline),
+                'Not on preferred leader': formatCount(data.notPreferred),
               }}
             />
-            <Loaded query={placement}>
-              {({ topics }) => <LiveMap cluster={data} topics={topics} />}
-            </Loaded>
+            <WhenLoaded query={placement}>
+              {({ topics }) => <BrokerMap cluster={data} topics={topics} />}
+            </WhenLoaded>
             {data.ailing.length > 0 && <Ailing {...data} />}
-            <Traffic samples={activity.data?.samples ?? []} />
+            <TrafficCharts samples={activity.data?.samples ?? []} />
             <div class="columns">
               <Card title="Timeline">
-                <Loaded query={activity}>{({ events }) => <Timeline events={events} />}</Loaded>
+                <WhenLoaded query={activity}>
+                  {({ events }) => <Timeline events={events} />}
+                </WhenLoaded>
               </Card>
               <Quorum {...data} />
             </div>
           </>
         )}
-      </Loaded>
+      </WhenLoaded>
     </Page>
   );
 }
@@ -100,9 +102,9 @@ function ExpiryPause({ heldMs, untilMs }: NonNullable<Description['expiryPause']
   return (
     <Notice tone="warning">
       Deletion by age is paused until{' '}
-      {untilMs === 0 ? 'a controller confirms the time' : time(untilMs)}, because the time has
-      jumped by more than a day after {time(heldMs)}. <strong>What to do:</strong> if the time is
-      wrong, correct the clocks. To end the pause, set backup.restore.pause.ms to 0, and unset it
+      {untilMs === 0 ? 'a controller confirms the time' : formatTime(untilMs)}, because the time has
+      jumped by more than a day after {formatTime(heldMs)}. <strong>What to do:</strong> if the time
+      is wrong, correct the clocks. To end the pause, set backup.restore.pause.ms to 0, and unset it
       again. A higher value extends it.
     </Notice>
   );
@@ -111,15 +113,15 @@ function ExpiryPause({ heldMs, untilMs }: NonNullable<Description['expiryPause']
 function Timeline({ events }: Pick<Output<'describeActivity'>, 'events'>): VNode {
   if (events.length === 0)
     return (
-      <Empty title="Nothing has happened yet">
+      <EmptyState title="Nothing has happened yet">
         Failovers, reassignments and new brokers appear here.
-      </Empty>
+      </EmptyState>
     );
   return (
     <ol class="timeline" tabIndex={0}>
       {events.toReversed().map((event) => (
         <li>
-          <time>{time(event.timeMs)}</time>
+          <time>{formatTime(event.timeMs)}</time>
           <span class={`key ${event.level}`}>{event.text}</span>
         </li>
       ))}
@@ -143,7 +145,7 @@ function Quorum({
       title="Quorum"
       actions={
         <small>
-          Term {controllerTerm} · index {count(committedIndex)}
+          Term {controllerTerm} · index {formatCount(committedIndex)}
         </small>
       }
     >
@@ -151,14 +153,18 @@ function Quorum({
         id="quorum"
         label="Voters and observers"
         rows={rows}
-        empty={<Empty title="No controller answers">More than half of the voters must run.</Empty>}
+        empty={
+          <EmptyState title="No controller answers">
+            More than half of the voters must run.
+          </EmptyState>
+        }
         columns={(column) => [
           column.text('Node', (row) => row.id),
           column.text('Role', (row) => row.role),
           column.figure('Entries behind', (row) =>
             row.matchIndex > 0 ? Math.max(0, committedIndex - row.matchIndex) : undefined,
           ),
-          column.figure('Silent for', (row) => row.silentForMs, duration),
+          column.figure('Silent for', (row) => row.silentForMs, formatDuration),
         ]}
       />
     </Card>

@@ -1,10 +1,10 @@
 import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useMemo } from 'preact/hooks';
-import { Filter, Toggle } from '../../components/fields.tsx';
+import { SearchFilter, Toggle } from '../../components/fields.tsx';
 import { Badge, Card } from '../../components/layout.tsx';
-import { bytes, plural, sum } from '../../lib/format.ts';
-import { ROLES } from '../../lib/replicas.ts';
+import { formatBytes, plural, sum } from '../../lib/format.ts';
+import { REPLICA_ROLE_LABELS } from '../../lib/replicas.ts';
 import { useParams } from '../../lib/router.ts';
 import { ReplicaGrid, type Replica } from './replica-grid.tsx';
 
@@ -14,7 +14,7 @@ interface Props {
 }
 
 /** A box for each broker, with a square for each of its replicas. */
-export function LiveMap({ cluster, topics }: Props): VNode {
+export function BrokerMap({ cluster, topics }: Props): VNode {
   const param = useParams();
   const [filter, showsInternal] = [param('q').toLowerCase(), param('internal') !== ''];
   const replicas = useMemo(
@@ -37,7 +37,7 @@ export function LiveMap({ cluster, topics }: Props): VNode {
       actions={
         <>
           <Toggle label="Internal topics" param="internal" />
-          <Filter label="Filter topics" />
+          <SearchFilter label="Filter topics" />
         </>
       }
     >
@@ -54,7 +54,7 @@ export function LiveMap({ cluster, topics }: Props): VNode {
               {broker.id === cluster.controllerId && <Badge tone="info">controller</Badge>}
             </div>
             <small>
-              {[broker.address, broker.rack, broker.usedBytes && bytes(broker.usedBytes)]
+              {[broker.address, broker.rack, broker.usedBytes && formatBytes(broker.usedBytes)]
                 .filter(Boolean)
                 .join(' · ')}
             </small>
@@ -68,7 +68,7 @@ export function LiveMap({ cluster, topics }: Props): VNode {
             <a href="/topics">Create a topic</a> to see its partitions here.
           </p>
         ) : (
-          Object.entries(ROLES).map(([role, label]) => (
+          Object.entries(REPLICA_ROLE_LABELS).map(([role, label]) => (
             <span class={`key square ${role}`}>{label}</span>
           ))
         )}

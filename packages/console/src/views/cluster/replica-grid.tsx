@@ -1,7 +1,7 @@
 import type { VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { count } from '../../lib/format.ts';
-import { describeReplica, roleOf, type Placement } from '../../lib/replicas.ts';
+import { formatCount } from '../../lib/format.ts';
+import { describeReplica, replicaRoleOf, type PartitionPlacement } from '../../lib/replicas.ts';
 import { navigate, pathTo } from '../../lib/router.ts';
 import { useStore } from '../../lib/store.ts';
 import { colorOf, theme } from '../../lib/theme.ts';
@@ -13,7 +13,7 @@ const PITCH_MAX = 20;
 
 export interface Replica {
   readonly topic: string;
-  readonly placement: Placement;
+  readonly placement: PartitionPlacement;
 }
 
 interface Props {
@@ -41,7 +41,7 @@ export function ReplicaGrid({ broker, replicas, most }: Props): VNode {
   const pointed = replicas[pointedAt];
   const leaders = replicas.filter(({ placement }) => placement.leader === broker).length;
   const behind = replicas.filter(({ placement }) => !placement.isr.includes(broker)).length;
-  const summary = `Leads ${count(leaders)} of ${count(replicas.length)}${behind > 0 ? ` · ${count(behind)} out of sync` : ''}`;
+  const summary = `Leads ${formatCount(leaders)} of ${formatCount(replicas.length)}${behind > 0 ? ` · ${formatCount(behind)} out of sync` : ''}`;
   return (
     <div ref={box}>
       <canvas
@@ -77,7 +77,7 @@ function draw(
   if (context === null) return;
   context.scale(devicePixelRatio, devicePixelRatio);
   const side = pitch - Math.round(pitch / 7);
-  const roles = replicas.map(({ placement }) => roleOf(placement, broker));
+  const roles = replicas.map(({ placement }) => replicaRoleOf(placement, broker));
   for (const role of new Set(roles)) {
     context.fillStyle = colorOf(role);
     context.beginPath();

@@ -1,14 +1,14 @@
 import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { Chart } from '../../components/chart.tsx';
-import { bytes, duration, short, sum } from '../../lib/format.ts';
+import { formatBytes, formatDuration, formatCompact, sum } from '../../lib/format.ts';
 
 type Sample = Output<'describeActivity'>['samples'][number];
 
 const POWERS_OF_TWO = Array.from({ length: 40 }, (_, power) => 2 ** power);
 
 /** Charts the cluster's traffic: throughput summed over all brokers, and the slowest broker's latency. */
-export function Traffic({ samples }: { samples: readonly Sample[] }): VNode {
+export function TrafficCharts({ samples }: { samples: readonly Sample[] }): VNode {
   const byTime = new Map<number, Sample[]>();
   for (const sample of samples)
     byTime.set(sample.timeMs, [...(byTime.get(sample.timeMs) ?? []), sample]);
@@ -26,20 +26,20 @@ export function Traffic({ samples }: { samples: readonly Sample[] }): VNode {
       <Chart
         title="Records/s"
         timesMs={timesMs}
-        format={short}
+        format={formatCompact}
         lines={{ in: total('recordsIn'), out: total('recordsOut') }}
       />
       <Chart
         title="Bytes/s"
         timesMs={timesMs}
-        format={bytes}
+        format={formatBytes}
         steps={POWERS_OF_TWO}
         lines={{ in: total('bytesIn'), out: total('bytesOut') }}
       />
       <Chart
         title="Write latency"
         timesMs={timesMs}
-        format={duration}
+        format={formatDuration}
         lines={{ p50: worst('p50Ms'), p99: worst('p99Ms') }}
       />
     </div>

@@ -1,22 +1,22 @@
 import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
-import { call } from '../../api/call.ts';
-import { onGroup } from '../../api/rights.ts';
+import { callApi } from '../../api/call.ts';
+import { groupRight } from '../../api/rights.ts';
 import { useQuery } from '../../api/use-query.ts';
-import { Action, Dialog } from '../../components/dialog.tsx';
-import { Badge, Page, State, Stats, Tabs } from '../../components/layout.tsx';
-import { Empty, Loaded } from '../../components/states.tsx';
+import { DialogButton, Dialog } from '../../components/dialog.tsx';
+import { Badge, Page, StateBadge, Stats, Tabs } from '../../components/layout.tsx';
+import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { count, duration, time } from '../../lib/format.ts';
+import { formatCount, formatDuration, formatTime } from '../../lib/format.ts';
 import { navigate, pathTo, recordPath } from '../../lib/router.ts';
 import {
-  causeIn,
+  memberProblemCause,
   LAG_COLUMN,
   LAG_TIME_COLUMN,
   LagCharts,
   LagNotices,
   lagStats,
-  stateOf,
+  groupStatusLabel,
 } from './lag.tsx';
 import { REPORT_COLUMN } from './reports.tsx';
 import { ResetGroup } from './reset-group.tsx';
@@ -30,17 +30,17 @@ export function Group({ name, tab }: { name: string; tab: string | undefined }):
   const topics = [...new Set(data?.partitions.map(({ topic }) => topic))];
   const actions = (
     <>
-      <Action
+      <DialogButton
         label="Delete"
         kind="danger"
-        rights={[onGroup('delete', name)]}
+        rights={[groupRight('delete', name)]}
         obstacle={hasMembers && 'Stop its members first.'}
       >
         <DeleteGroup group={name} />
-      </Action>
-      <Action label="Reset offsets" rights={[onGroup('read', name)]}>
+      </DialogButton>
+      <DialogButton label="Reset offsets" rights={[groupRight('read', name)]}>
         <ResetGroup group={name} topics={topics} hasMembers={hasMembers} />
-      </Action>
+      </DialogButton>
     </>
   );
   return (
@@ -48,10 +48,12 @@ export function Group({ name, tab }: { name: string; tab: string | undefined }):
       title={name}
       above={[['Groups', '/groups']]}
       query={query}
-      status={data && <State name={stateOf({ ...data, cause: causeIn(data) })} />}
+      status={
+        data && <StateBadge name={groupStatusLabel({ ...data, cause: memberProblemCause(data) })} />
+      }
       actions={data && actions}
     >
-      <Loaded query={query}>
+      <WhenLoaded query={query}>
         {(group) => (
           <>
             <Lag {...group} />
@@ -66,7 +68,7 @@ export function Group({ name, tab }: { name: string; tab: string | undefined }):
             />
           </>
         )}
-      </Loaded>
+      </WhenLoaded>
     </Page>
   );
 }
@@ -79,7 +81,7 @@ function Lag(group: Description): VNode {
       <Stats
         of={{
           ...lagStats(group),
-          Members: count(members.length),
+          Members: formatCount(members.length),
           Coordinator: `Broker ${coordinator}`,
         }}
       />
@@ -93,7 +95,11 @@ function Owners({ partitions }: Description): VNode {
     <Table
       label="Partitions"
       rows={partitions}
-      empty={<Empty title="No partitions">They appear when a member subscribes or commits.</Empty>}
+      empty={
+        <EmptyState title="No partitions">
+          They appear when a member subscribes or commits.
+        </EmptyState>
+      }
       columns={(column) => [
         column.link('Topic', (row) => row.topic),
         column.text(
@@ -105,7 +111,7 @@ function Owners({ partitions }: Description): VNode {
               {row.blockedBy && <Badge tone="bad">blocked at {row.blockedBy.firstOffset}</Badge>}
               {stall && (
                 <a class="badge bad" href={recordPath({ ...row, ...stall })}>
-                  stalled at {stall.offset} since {time(stall.sinceMs)}
+                  stalled at {stall.offset} since {formatTime(stall.sinceMs)}
                 </a>
               )}
             </>
@@ -125,7 +131,7 @@ function Owners({ partitions }: Description): VNode {
                 <code>{row.memberId}</code>
                 <p>
                   <small>
-                    Since {time(row.assignedMs)}: {row.reason}
+                    Since {formatTime(row.assignedMs)}: {row.reason}
                   </small>
                 </p>
               </>
@@ -144,7 +150,9 @@ function Members({ members, partitions }: Description): VNode {
       label="Members"
       rows={members}
       empty={
-        <Empty title="No members">A consumer that joins goes on from the committed offsets.</Empty>
+        <EmptyState title="No members">
+          A consumer that joins goes on from the committed offsets.
+        </EmptyState>
       }
       columns={(column) => [
         column.text(
@@ -164,8 +172,8 @@ function Members({ members, partitions }: Description): VNode {
           'Partitions',
           (row) => partitions.filter(({ memberId }) => memberId === row.memberId).length,
         ),
-        column.figure('Joined', (row) => row.joinedMs, time),
-        column.figure('Silent for', (row) => row.silentMs, duration),
+        column.figure('Joined', (row) => row.joinedMs, formatTime),
+        column.figure('Silent for', (row) => row.silentMs, formatDuration),
         REPORT_COLUMN,
       ]}
     />
@@ -177,16 +185,18 @@ function Rebalances({ rebalances }: Description): VNode {
     <Table
       label="Rebalances"
       rows={rebalances.toSorted((a, b) => b.startedMs - a.startedMs)}
-      empty={<Empty title="No rebalances">One happens when a member joins or leaves.</Empty>}
+      empty={
+        <EmptyState title="No rebalances">One happens when a member joins or leaves.</EmptyState>
+      }
       columns={(column) => [
         column.text(
           'Began',
           (row) => row.startedMs,
-          (row) => time(row.startedMs),
+          (row) => formatTime(row.startedMs),
         ),
         column.prose('Reason', (row) => row.reason),
         column.figure('Partitions moved', (row) => row.movedPartitions),
-        column.figure('Took', (row) => row.tookMs, duration),
+        column.figure('Took', (row) => row.tookMs, formatDuration),
       ]}
     />
   );
@@ -194,7 +204,7 @@ function Rebalances({ rebalances }: Description): VNode {
 
 function DeleteGroup({ group }: { group: string }): VNode {
   const run = async (): Promise<string> => {
-    await call('deleteGroup', { group });
+    await callApi('deleteGroup', { group });
     navigate('/groups');
     return `Deleted ${group}.`;
   };

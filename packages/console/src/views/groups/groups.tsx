@@ -1,18 +1,18 @@
 import type { VNode } from 'preact';
 import { useQuery } from '../../api/use-query.ts';
 import { Command } from '../../components/command.tsx';
-import { Badge, Page, State } from '../../components/layout.tsx';
-import { Empty, Loaded, MissingBrokers } from '../../components/states.tsx';
+import { Badge, Page, StateBadge } from '../../components/layout.tsx';
+import { EmptyState, WhenLoaded, MissingBrokers } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { duration, plural, trend } from '../../lib/format.ts';
-import { LAG_COLUMN, LAG_TIME_COLUMN, stateOf } from './lag.tsx';
+import { formatDuration, plural, formatTrend } from '../../lib/format.ts';
+import { LAG_COLUMN, LAG_TIME_COLUMN, groupStatusLabel } from './lag.tsx';
 
 const TOPICS_SHOWN = 3;
 
 export function Groups(): VNode {
   return (
     <Page title="Groups">
-      <Loaded query={useQuery('listGroups', {})}>
+      <WhenLoaded query={useQuery('listGroups', {})}>
         {({ groups, missingBrokers }) => (
           <>
             <MissingBrokers ids={missingBrokers} />
@@ -20,18 +20,18 @@ export function Groups(): VNode {
               label="Groups"
               rows={groups}
               empty={
-                <Empty title="No groups to show">
+                <EmptyState title="No groups to show">
                   A group appears when its first consumer joins:{' '}
                   <Command>relevo consume TOPIC --group NAME</Command>
-                </Empty>
+                </EmptyState>
               }
               columns={(column) => [
                 column.link('Group', (row) => row.group),
-                column.text('State', stateOf, (row) =>
+                column.text('State', groupStatusLabel, (row) =>
                   row.stalls > 0 ? (
                     <Badge tone="bad">{row.stalls} stalled</Badge>
                   ) : (
-                    <State name={stateOf(row)} />
+                    <StateBadge name={groupStatusLabel(row)} />
                   ),
                 ),
                 column.text(
@@ -45,13 +45,13 @@ export function Groups(): VNode {
                 column.figure('Members', (row) => row.members),
                 LAG_COLUMN,
                 LAG_TIME_COLUMN,
-                column.figure('Trend', (row) => row.lagPerSecond, trend),
-                column.figure('Caught up in', (row) => row.caughtUpInMs, duration),
+                column.figure('Trend', (row) => row.lagPerSecond, formatTrend),
+                column.figure('Caught up in', (row) => row.caughtUpInMs, formatDuration),
               ]}
             />
           </>
         )}
-      </Loaded>
+      </WhenLoaded>
     </Page>
   );
 }

@@ -1,5 +1,5 @@
 import {
-  blockers,
+  blockingTransactions,
   lagText,
   lagTimeText,
   totalLag,
@@ -10,8 +10,16 @@ import type { VNode } from 'preact';
 import { Chart } from '../../components/chart.tsx';
 import type { Column } from '../../components/columns.tsx';
 import { Notice } from '../../components/states.tsx';
-import { count, duration, plural, short, time, trend, UNKNOWN } from '../../lib/format.ts';
-import { causeOf, ReportNotices } from './reports.tsx';
+import {
+  formatCount,
+  formatDuration,
+  plural,
+  formatCompact,
+  formatTime,
+  formatTrend,
+  UNKNOWN,
+} from '../../lib/format.ts';
+import { problemCauseOf, ReportNotices } from './reports.tsx';
 
 export type GroupLag = Pick<
   Output<'describeGroup'>,
@@ -22,17 +30,17 @@ type Members = Pick<Output<'describeGroup'>, 'members'>;
 
 const PLACES_SHOWN = 3;
 
-export const lagIn = (partitions: GroupLag['partitions']): ReportedLag =>
+export const totalLagOf = (partitions: GroupLag['partitions']): ReportedLag =>
   partitions.length === 0 ? {} : totalLag(partitions);
 
-export const unread = (lag: ReportedLag): string => lagText(lag, count) ?? UNKNOWN;
-const age = (lag: ReportedLag): string => lagTimeText(lag, duration) ?? UNKNOWN;
+export const lagCountText = (lag: ReportedLag): string => lagText(lag, formatCount) ?? UNKNOWN;
+const age = (lag: ReportedLag): string => lagTimeText(lag, formatDuration) ?? UNKNOWN;
 
 export const LAG_COLUMN: Column<ReportedLag> = {
   title: 'Lag',
   kind: 'number',
   value: (row) => row.maxLag ?? row.lag,
-  cell: unread,
+  cell: lagCountText,
 };
 export const LAG_TIME_COLUMN: Column<ReportedLag> = {
   title: 'Lag in time',
@@ -42,7 +50,7 @@ export const LAG_TIME_COLUMN: Column<ReportedLag> = {
 };
 
 /** Returns a group's status label: a problem such as `stalled` if there is one, otherwise its Kafka state. */
-export function stateOf(
+export function groupStatusLabel(
   group: ReportedLag & { readonly state: string; readonly cause?: string | undefined },
 ): string {
   if (group.stalls) return 'stalled';
@@ -52,8 +60,8 @@ export function stateOf(
 }
 
 /** Returns the cause of a problem that one of the members reports. */
-export const causeIn = ({ members }: Members): string | undefined =>
-  members.map(causeOf).find(Boolean);
+export const memberProblemCause = ({ members }: Members): string | undefined =>
+  members.map(problemCauseOf).find(Boolean);
 
 /** Explains why a group makes no progress, and why its lag is not exact. */
 export function LagNotices({ partitions, members }: GroupLag & Members): VNode {
@@ -61,17 +69,19 @@ export function LagNotices({ partitions, members }: GroupLag & Members): VNode {
   return (
     <>
       <ReportNotices members={members} />
-      {blockers(partitions).map(({ transactionalId: id, producerId, sinceMs, places }) => (
-        <Notice tone="warning">
-          Blocked by the transaction{' '}
-          <a href={`/transactions?q=${encodeURIComponent(id ?? producerId)}`}>
-            {id ?? `of producer ${producerId}`}
-          </a>
-          , open since {time(sinceMs)} in{' '}
-          {places.length > PLACES_SHOWN ? plural(places.length, 'partition') : places.join(', ')}.
-          Members with <code>read_committed</code> cannot get past it until it ends.
-        </Notice>
-      ))}
+      {blockingTransactions(partitions).map(
+        ({ transactionalId: id, producerId, sinceMs, places }) => (
+          <Notice tone="warning">
+            Blocked by the transaction{' '}
+            <a href={`/transactions?q=${encodeURIComponent(id ?? producerId)}`}>
+              {id ?? `of producer ${producerId}`}
+            </a>
+            , open since {formatTime(sinceMs)} in{' '}
+            {places.length > PLACES_SHOWN ? plural(places.length, 'partition') : places.join(', ')}.
+            Members with <code>read_committed</code> cannot get past it until it ends.
+          </Notice>
+        ),
+      )}
       {stalls > 0 && (
         <Notice tone="warning">
           No progress in {plural(stalls, 'partition')}, although records wait. "Partitions" links to
@@ -102,12 +112,12 @@ export function lagStats({
   lagPerSecond,
   caughtUpInMs,
 }: GroupLag): Record<string, string> {
-  const lag = lagIn(partitions);
+  const lag = totalLagOf(partitions);
   return {
-    Lag: unread(lag),
+    Lag: lagCountText(lag),
     'Lag in time': age(lag),
-    Trend: trend(lagPerSecond),
-    'Caught up in': duration(caughtUpInMs),
+    Trend: formatTrend(lagPerSecond),
+    'Caught up in': formatDuration(caughtUpInMs),
   };
 }
 
@@ -119,13 +129,13 @@ export function LagCharts({ history }: GroupLag): VNode {
       <Chart
         title="Lag"
         timesMs={timesMs}
-        format={short}
+        format={formatCompact}
         lines={{ [label]: history.map(({ lag, maxLag }) => maxLag ?? lag) }}
       />
       <Chart
         title="Lag in time"
         timesMs={timesMs}
-        format={duration}
+        format={formatDuration}
         lines={{ 'oldest unread': history.map(({ lagMs }) => lagMs) }}
       />
     </div>

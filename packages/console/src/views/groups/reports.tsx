@@ -4,7 +4,7 @@ import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import type { Column } from '../../components/columns.tsx';
 import { Notice } from '../../components/states.tsx';
-import { duration, plural } from '../../lib/format.ts';
+import { formatDuration, plural } from '../../lib/format.ts';
 import { recordPath } from '../../lib/router.ts';
 
 type Member = Pick<Output<'describeGroup'>['members'][number], 'memberId' | 'report'>;
@@ -13,7 +13,8 @@ type Problem = NonNullable<Member['report']>['problems'][number];
 /** The most members whose problems get a notice. The table of members has the causes of all. */
 const NOTICES_MAX = 5;
 
-export const causeOf = ({ report }: Member): string | undefined => report?.problems[0]?.cause;
+export const problemCauseOf = ({ report }: Member): string | undefined =>
+  report?.problems[0]?.cause;
 
 export function ReportNotices({ members }: { members: readonly Member[] }): VNode {
   return (
@@ -37,7 +38,7 @@ export function ProblemText(problem: Problem): VNode {
   const hasRecord = topic !== undefined && partition !== undefined && offset !== undefined;
   return (
     <>
-      <b>{cause}</b> for {duration(forMs)}: {problemText(problem)}.{' '}
+      <b>{cause}</b> for {formatDuration(forMs)}: {problemText(problem)}.{' '}
       {hasRecord && <a href={recordPath({ topic, partition, offset })}>Show the record</a>}
     </>
   );
@@ -53,10 +54,10 @@ export const REPORT_COLUMN: Column<Member> = {
 function reportText(member: Member): string {
   const { isPaused, pausedPartitions = [], oldestUnfinishedMs = 0 } = member.report ?? {};
   return [
-    causeOf(member),
+    problemCauseOf(member),
     isPaused && 'paused',
     pausedPartitions.length > 0 && `has paused ${plural(pausedPartitions.length, 'partition')}`,
-    oldestUnfinishedMs > 0 && `oldest unfinished work: ${duration(oldestUnfinishedMs)}`,
+    oldestUnfinishedMs > 0 && `oldest unfinished work: ${formatDuration(oldestUnfinishedMs)}`,
   ]
     .filter(Boolean)
     .join(', ');

@@ -1,19 +1,19 @@
-import { mistakenTimeMs } from '@relevo/domain/mistaken-time';
+import { timeMistakenForOffsetMs } from '@relevo/domain/mistaken-time';
 import type { Input, Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import { call } from '../../api/call.ts';
+import { callApi } from '../../api/call.ts';
 import { PreviewDialog } from '../../components/dialog.tsx';
 import {
   Field,
   NUMBERS_PATTERN,
-  numbersOf,
+  parseNumbers,
   Select,
-  type Fields,
+  type FormFields,
 } from '../../components/fields.tsx';
 import { Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { count, exactTime, plural, sum } from '../../lib/format.ts';
+import { formatCount, formatExactTime, plural, sum } from '../../lib/format.ts';
 
 type Plan = Output<'resetGroup'>;
 
@@ -36,10 +36,10 @@ export function ResetGroup({
 }): VNode {
   const [target, setTarget] = useState('earliest');
   const [topic, setTopic] = useState('');
-  const preview = async (fields: Fields): Promise<Plan> => {
+  const preview = async (fields: FormFields): Promise<Plan> => {
     const to = targetOf(fields);
-    const topics = topic ? [{ topic, partitions: numbersOf(fields('partitions')) }] : [];
-    const plan = await call('resetGroup', { group, topics, to });
+    const topics = topic ? [{ topic, partitions: parseNumbers(fields('partitions')) }] : [];
+    const plan = await callApi('resetGroup', { group, topics, to });
     if (target === 'offset') checkIsNoTime(Number(fields('value')), plan);
     return plan;
   };
@@ -105,7 +105,7 @@ function Preview({ offsets }: Plan): VNode {
     <>
       <Notice tone="info">
         Counted by offsets, the group will read {plural(again, 'record')} again, and skip{' '}
-        {count(skipped)}.
+        {formatCount(skipped)}.
         {uncommitted > 0 &&
           ` This leaves out ${plural(uncommitted, 'partition')} without a commit.`}
       </Notice>
@@ -122,7 +122,7 @@ function Preview({ offsets }: Plan): VNode {
           column.text('Topic', (row) => row.topic),
           column.text('Partition', (row) => row.partition),
           column.figure('Now', (row) => row.before),
-          { title: 'After', kind: 'number', cell: (row) => row.error ?? count(row.after) },
+          { title: 'After', kind: 'number', cell: (row) => row.error ?? formatCount(row.after) },
           ...(offsets.some(({ note }) => note) ? [column.prose('Note', (row) => row.note)] : []),
         ]}
       />
@@ -130,7 +130,7 @@ function Preview({ offsets }: Plan): VNode {
   );
 }
 
-function targetOf(fields: Fields): Input<'resetGroup'>['to'] {
+function targetOf(fields: FormFields): Input<'resetGroup'>['to'] {
   const [target, value] = [fields('target'), fields('value')];
   if (target === 'earliest' || target === 'latest') return target;
   if (target === 'timestamp') return { timestamp: Date.parse(value) };
@@ -140,10 +140,10 @@ function targetOf(fields: Fields): Input<'resetGroup'>['to'] {
 function checkIsNoTime(offset: number, { offsets }: Plan): void {
   // A plan moves an offset that is past the end of a log to that end.
   const highest = offsets.reduce((end, { after }) => Math.max(end, after), 0);
-  const timeMs = mistakenTimeMs(offset, highest, Date.now());
+  const timeMs = timeMistakenForOffsetMs(offset, highest, Date.now());
   if (timeMs === undefined) return;
   throw new Error(
-    `${offset} is past the end of the log, and looks like the time ${exactTime(timeMs)}. Under "Move to", choose "A time", or "The end" to skip everything.`,
+    `${offset} is past the end of the log, and looks like the time ${formatExactTime(timeMs)}. Under "Move to", choose "A time", or "The end" to skip everything.`,
   );
 }
 
@@ -158,8 +158,8 @@ async function execute(group: string, plan: Plan): Promise<string | undefined> {
   }));
   if (offsets.length === 0) return 'The group has no offsets to move.';
   const request = { group, to: { offsets } };
-  if (movesOf(await call('resetGroup', request)) !== movesOf(plan)) return undefined;
-  const errors = errorsIn(await call('resetGroup', { ...request, execute: true }));
+  if (movesOf(await callApi('resetGroup', request)) !== movesOf(plan)) return undefined;
+  const errors = errorsIn(await callApi('resetGroup', { ...request, execute: true }));
   if (errors.length > 0)
     throw new Error(`${errors.length} of ${offsets.length} offsets were not moved: ${errors[0]}`);
   return `Moved ${plural(offsets.length, 'offset')}.`;

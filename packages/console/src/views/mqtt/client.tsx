@@ -1,10 +1,10 @@
-import { originText, totalLag, type MqttClientDetails } from '@relevo/domain/mqtt-clients';
+import { clientOriginText, totalLag, type MqttClientDetails } from '@relevo/domain/mqtt-clients';
 import type { VNode } from 'preact';
-import { isMissing, useQuery } from '../../api/use-query.ts';
-import { Card, Page, State, Stats } from '../../components/layout.tsx';
-import { Empty, Loaded, Notice } from '../../components/states.tsx';
+import { isNotFound, useQuery } from '../../api/use-query.ts';
+import { Card, Page, StateBadge, Stats } from '../../components/layout.tsx';
+import { EmptyState, WhenLoaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { count, duration, plural, time } from '../../lib/format.ts';
+import { formatCount, formatDuration, plural, formatTime } from '../../lib/format.ts';
 
 export function MqttClient({ id }: { id: string }): VNode {
   const query = useQuery('describeMqttClient', { clientId: id });
@@ -13,21 +13,21 @@ export function MqttClient({ id }: { id: string }): VNode {
       title={id}
       above={[['MQTT clients', '/mqtt']]}
       query={query}
-      status={query.data && <State name={query.data.state} />}
+      status={query.data && <StateBadge name={query.data.state} />}
     >
-      {isMissing(query) ? (
-        <Empty title="There is no such client">
+      {isNotFound(query) ? (
+        <EmptyState title="There is no such client">
           It has never connected, or its session has ended.
-        </Empty>
+        </EmptyState>
       ) : (
-        <Loaded query={query}>
+        <WhenLoaded query={query}>
           {(client) => (
             <>
               <Summary {...client} />
               <Reading {...client} />
             </>
           )}
-        </Loaded>
+        </WhenLoaded>
       )}
     </Page>
   );
@@ -46,9 +46,9 @@ function Summary(client: MqttClientDetails): VNode {
       <Stats
         of={{
           [state === 'connected' ? 'Broker' : 'Last broker']: client.broker,
-          Lag: count(totalLag(client)),
-          'In flight': count(client.inFlight),
-          'Session expiry': expirySeconds === 0 ? 'at once' : duration(expirySeconds * 1000),
+          Lag: formatCount(totalLag(client)),
+          'In flight': formatCount(client.inFlight),
+          'Session expiry': expirySeconds === 0 ? 'at once' : formatDuration(expirySeconds * 1000),
         }}
       />
       <Card title="Connection">
@@ -57,10 +57,10 @@ function Summary(client: MqttClientDetails): VNode {
           <dd>{client.user || 'none'}</dd>
           <dt>Connected at</dt>
           <dd>
-            {time(client.connectedMs)} · {originText(client)}
+            {formatTime(client.connectedMs)} · {clientOriginText(client)}
           </dd>
           <dt>Last left</dt>
-          <dd>{lastLeft ? `${time(lastLeft.atMs)} · ${lastLeft.reason}` : 'not yet'}</dd>
+          <dd>{lastLeft ? `${formatTime(lastLeft.atMs)} · ${lastLeft.reason}` : 'not yet'}</dd>
           <dt>Will</dt>
           <dd>{will ?? 'none'}</dd>
         </dl>
@@ -77,7 +77,7 @@ function Reading({ subscriptions, positions }: MqttClientDetails): VNode {
           id="subscriptions"
           label="Filters"
           rows={subscriptions}
-          empty={<Empty title="No subscriptions">This client receives nothing.</Empty>}
+          empty={<EmptyState title="No subscriptions">This client receives nothing.</EmptyState>}
           columns={(column) => [
             column.prose('Filter', (row) => row.filter),
             column.figure('QoS', (row) => row.qos),

@@ -1,11 +1,11 @@
 import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useQuery } from '../../api/use-query.ts';
-import { Filter } from '../../components/fields.tsx';
-import { Page, State } from '../../components/layout.tsx';
-import { Empty, Loaded } from '../../components/states.tsx';
+import { SearchFilter } from '../../components/fields.tsx';
+import { Page, StateBadge } from '../../components/layout.tsx';
+import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { PAGE_ROWS, Table } from '../../components/table.tsx';
-import { count, plural, time } from '../../lib/format.ts';
+import { formatCount, plural, formatTime } from '../../lib/format.ts';
 import { pathTo, setParams, useParams } from '../../lib/router.ts';
 
 type List = Output<'listMqttClients'>;
@@ -19,9 +19,9 @@ export function MqttClients(): VNode {
     <Page title="MQTT clients">
       <div class="card">
         <div class="toolbar">
-          <Filter label="Filter by client id or user" />
+          <SearchFilter label="Filter by client id or user" />
         </div>
-        <Loaded query={query}>
+        <WhenLoaded query={query}>
           {(list) =>
             list.total === 0 ? (
               <Nobody listening={list.listening} search={search} />
@@ -29,23 +29,26 @@ export function MqttClients(): VNode {
               <Rows {...list} isFirst={after === ''} />
             )
           }
-        </Loaded>
+        </WhenLoaded>
       </div>
     </Page>
   );
 }
 
 function Nobody({ listening, search }: { listening: boolean; search: string }): VNode {
-  if (search !== '') return <Empty title="Nothing matches">Change or clear the filter.</Empty>;
+  if (search !== '')
+    return <EmptyState title="Nothing matches">Change or clear the filter.</EmptyState>;
   if (listening)
     return (
-      <Empty title="No MQTT clients">A device appears here when it connects to any broker.</Empty>
+      <EmptyState title="No MQTT clients">
+        A device appears here when it connects to any broker.
+      </EmptyState>
     );
   return (
-    <Empty title="MQTT is off on this broker">
+    <EmptyState title="MQTT is off on this broker">
       To let devices connect, set <code>listener.mqtt</code> and restart it, or use{' '}
       <code>relevo start --mqtt</code>.
-    </Empty>
+    </EmptyState>
   );
 }
 
@@ -68,19 +71,19 @@ function Rows({ clients, total, connected, isFirst }: List & { isFirst: boolean 
               </a>
             ),
           },
-          { title: 'State', cell: (row) => <State name={row.state} /> },
+          { title: 'State', cell: (row) => <StateBadge name={row.state} /> },
           { title: 'User', cell: (row) => row.user },
           { title: 'Broker', cell: (row) => row.broker },
-          { title: 'Connected at', cell: (row) => time(row.connectedMs) },
+          { title: 'Connected at', cell: (row) => formatTime(row.connectedMs) },
           {
             title: 'Last left',
             kind: 'prose',
-            cell: ({ lastLeft }) => lastLeft && `${time(lastLeft.atMs)} · ${lastLeft.reason}`,
+            cell: ({ lastLeft }) => lastLeft && `${formatTime(lastLeft.atMs)} · ${lastLeft.reason}`,
           },
         ]}
       />
       <footer>
-        {plural(total, 'client')} · {count(connected)} connected
+        {plural(total, 'client')} · {formatCount(connected)} connected
         {!(isFirst && isLast) && (
           <div class="actions">
             <button type="button" disabled={isFirst} onClick={() => turnTo()}>

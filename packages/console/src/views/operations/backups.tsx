@@ -1,14 +1,14 @@
 import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
-import { call } from '../../api/call.ts';
-import { onCluster } from '../../api/rights.ts';
+import { callApi } from '../../api/call.ts';
+import { clusterRight } from '../../api/rights.ts';
 import { useQuery } from '../../api/use-query.ts';
-import { Action, Dialog } from '../../components/dialog.tsx';
-import { Field, type Fields } from '../../components/fields.tsx';
+import { DialogButton, Dialog } from '../../components/dialog.tsx';
+import { Field, type FormFields } from '../../components/fields.tsx';
 import { Card, Stats } from '../../components/layout.tsx';
-import { Empty, Loaded, Notice } from '../../components/states.tsx';
+import { EmptyState, WhenLoaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { bytes, duration, plural, sum, time } from '../../lib/format.ts';
+import { formatBytes, formatDuration, plural, sum, formatTime } from '../../lib/format.ts';
 
 type Status = Output<'describeArchive'>;
 
@@ -17,14 +17,14 @@ const LIST_EVERY_MS = 60_000;
 
 export function Backups(): VNode {
   const noStore = (
-    <Empty title="This cluster has no store">
+    <EmptyState title="This cluster has no store">
       Set <code>archive.store</code> on all nodes to get restore points and tiered storage.
-    </Empty>
+    </EmptyState>
   );
   return (
-    <Loaded query={useQuery('describeArchive', {})}>
+    <WhenLoaded query={useQuery('describeArchive', {})}>
       {(status) => (status.store === '' ? noStore : <Archive {...status} />)}
-    </Loaded>
+    </WhenLoaded>
   );
 }
 
@@ -37,11 +37,14 @@ function Archive({ store, problems, lastPointMs, pointIntervalMs, topics }: Stat
       <Stats
         of={{
           'Last point':
-            lastPointMs === 0 ? 'none' : `${duration(Math.max(0, Date.now() - lastPointMs))} ago`,
-          Schedule: pointIntervalMs === 0 ? 'on request' : `every ${duration(pointIntervalMs)}`,
-          'Upload lag': bytes(sum(topics, (row) => row.uploadLagBytes)),
-          Local: bytes(sum(topics, (row) => row.localBytes)),
-          Remote: bytes(sum(topics, (row) => row.remoteBytes)),
+            lastPointMs === 0
+              ? 'none'
+              : `${formatDuration(Math.max(0, Date.now() - lastPointMs))} ago`,
+          Schedule:
+            pointIntervalMs === 0 ? 'on request' : `every ${formatDuration(pointIntervalMs)}`,
+          'Upload lag': formatBytes(sum(topics, (row) => row.uploadLagBytes)),
+          Local: formatBytes(sum(topics, (row) => row.localBytes)),
+          Remote: formatBytes(sum(topics, (row) => row.remoteBytes)),
         }}
       />
       <small>Restore points also hold the newest records, which do not count as remote yet.</small>
@@ -50,27 +53,27 @@ function Archive({ store, problems, lastPointMs, pointIntervalMs, topics }: Stat
           id="topics"
           label="Archived topics"
           rows={topics}
-          empty={<Empty title="No topics yet" />}
+          empty={<EmptyState title="No topics yet" />}
           columns={(column) => [
             column.link('Topic', (row) => row.topic),
             column.prose('State', stateOf),
-            column.figure('Local', (row) => row.localBytes, bytes),
-            column.figure('Remote', (row) => row.remoteBytes, bytes),
-            column.figure('Upload lag', (row) => row.uploadLagBytes, bytes),
+            column.figure('Local', (row) => row.localBytes, formatBytes),
+            column.figure('Remote', (row) => row.remoteBytes, formatBytes),
+            column.figure('Upload lag', (row) => row.uploadLagBytes, formatBytes),
           ]}
         />
       </Card>
       <Card
         title="Restore points"
         actions={
-          <Action label="Create a point" kind="primary" rights={[onCluster('alter')]}>
+          <DialogButton label="Create a point" kind="primary" rights={[clusterRight('alter')]}>
             <CreatePoint />
-          </Action>
+          </DialogButton>
         }
       >
-        <Loaded query={useQuery('listPoints', {}, LIST_EVERY_MS)}>
+        <WhenLoaded query={useQuery('listPoints', {}, LIST_EVERY_MS)}>
           {(listed) => <Points {...listed} />}
-        </Loaded>
+        </WhenLoaded>
       </Card>
     </>
   );
@@ -83,7 +86,7 @@ function stateOf({
 }: Status['topics'][number]): string {
   if (restoringPartitions > 0) return `loading ${plural(restoringPartitions, 'partition')}`;
   if (retentionPausedUntilMs > Date.now())
-    return `retention paused until ${time(retentionPausedUntilMs)}`;
+    return `retention paused until ${formatTime(retentionPausedUntilMs)}`;
   return isTiered ? 'tiered' : 'backup only';
 }
 
@@ -97,7 +100,7 @@ function Points({ points, generation, problems }: Output<'listPoints'>): VNode {
         id="points"
         label="Points"
         rows={points.toReversed()}
-        empty={<Empty title="No restore points yet" />}
+        empty={<EmptyState title="No restore points yet" />}
         columns={(column) => [
           column.text('Point', (row) => row.id),
           column.text('Cluster', (row) =>
@@ -108,18 +111,18 @@ function Points({ points, generation, problems }: Output<'listPoints'>): VNode {
             (row) =>
               `${row.isRequested ? 'on request' : 'on schedule'}${row.stalePartitions.length > 0 ? ', partial' : ''}`,
           ),
-          column.figure('Time', (row) => row.timeMs, time),
+          column.figure('Time', (row) => row.timeMs, formatTime),
           column.figure('Topics', (row) => row.topics),
-          column.figure('Size', (row) => row.bytes, bytes),
+          column.figure('Size', (row) => row.bytes, formatBytes),
           column.buttons((row) => (
-            <Action
+            <DialogButton
               key={row.id}
               label="Restore a topic"
               rights={[]}
               obstacle={row.generation !== generation && 'This point is of another cluster.'}
             >
               <RestoreTopic point={row.id} />
-            </Action>
+            </DialogButton>
           )),
         ]}
       />
@@ -129,7 +132,7 @@ function Points({ points, generation, problems }: Output<'listPoints'>): VNode {
 
 function CreatePoint(): VNode {
   const run = (): Promise<string> =>
-    call('createPoint', {}).then(({ point }) => `Created ${point.id}.`);
+    callApi('createPoint', {}).then(({ point }) => `Created ${point.id}.`);
   return (
     <Dialog title="Create a restore point" verb="Create" run={run}>
       <p>It has the whole cluster as of now, and stays until it expires. Clients keep working.</p>
@@ -138,9 +141,9 @@ function CreatePoint(): VNode {
 }
 
 function RestoreTopic({ point }: { point: string }): VNode {
-  const run = async (fields: Fields): Promise<string> => {
+  const run = async (fields: FormFields): Promise<string> => {
     const topic = fields('topic');
-    const restored = await call('restoreTopicAt', { point, topic, as: fields('name') || topic });
+    const restored = await callApi('restoreTopicAt', { point, topic, as: fields('name') || topic });
     return `Restoring ${restored.topic}.`;
   };
   return (

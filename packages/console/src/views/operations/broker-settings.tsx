@@ -1,11 +1,11 @@
 import type { VNode } from 'preact';
 import { useContext } from 'preact/hooks';
-import { call } from '../../api/call.ts';
-import { onCluster, SessionContext } from '../../api/rights.ts';
+import { callApi } from '../../api/call.ts';
+import { clusterRight, SessionContext } from '../../api/rights.ts';
 import { useQuery } from '../../api/use-query.ts';
 import { optionalNumber, Select } from '../../components/fields.tsx';
 import { SettingsTable } from '../../components/settings-table.tsx';
-import { Loaded } from '../../components/states.tsx';
+import { WhenLoaded } from '../../components/states.tsx';
 import { setParams, useParams } from '../../lib/router.ts';
 
 export function BrokerSettings(): VNode {
@@ -30,11 +30,11 @@ export function BrokerSettings(): VNode {
           ]}
         />
       </div>
-      <Loaded query={useQuery('describeSettings', { broker }, 10_000)}>
+      <WhenLoaded query={useQuery('describeSettings', { broker }, 10_000)}>
         {({ settings }) => (
           <SettingsTable
-            right={onCluster('alterConfigs')}
-            alter={(changes) => call('alterSettings', { broker, ...changes })}
+            right={clusterRight('alterConfigs')}
+            alter={(changes) => callApi('alterSettings', { broker, ...changes })}
             settings={settings.map((row) => ({
               ...row,
               isDefault: row.source === 'default',
@@ -43,7 +43,7 @@ export function BrokerSettings(): VNode {
             }))}
           />
         )}
-      </Loaded>
+      </WhenLoaded>
     </>
   );
 }

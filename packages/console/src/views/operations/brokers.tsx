@@ -1,19 +1,19 @@
 import type { VNode } from 'preact';
-import { call } from '../../api/call.ts';
-import { onCluster } from '../../api/rights.ts';
+import { callApi } from '../../api/call.ts';
+import { clusterRight } from '../../api/rights.ts';
 import { useQuery } from '../../api/use-query.ts';
-import { Action, Dialog } from '../../components/dialog.tsx';
-import { Check, type Fields } from '../../components/fields.tsx';
-import { Loaded, Notice } from '../../components/states.tsx';
+import { DialogButton, Dialog } from '../../components/dialog.tsx';
+import { Checkbox, type FormFields } from '../../components/fields.tsx';
+import { WhenLoaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { bytes, plural } from '../../lib/format.ts';
+import { formatBytes, plural } from '../../lib/format.ts';
 import { BrokerState } from '../cluster/live-map.tsx';
 
 export function Brokers(): VNode {
   const { decommissions = [] } = useQuery('listMoves', {}).data ?? {};
-  const rights = [onCluster('alter')];
+  const rights = [clusterRight('alter')];
   return (
-    <Loaded query={useQuery('describeCluster', {})}>
+    <WhenLoaded query={useQuery('describeCluster', {})}>
       {({ brokers }) => (
         <>
           {decommissions.map(({ brokerId, replicas, stalled }) => (
@@ -32,30 +32,30 @@ export function Brokers(): VNode {
               column.figure('Leaders', (row) => row.leaders),
               column.figure('Replicas', (row) => row.replicas),
               column.figure('In sync', (row) => row.inSync),
-              column.figure('Used', (row) => row.usedBytes, bytes),
-              column.figure('Free', (row) => row.freeBytes, bytes),
+              column.figure('Used', (row) => row.usedBytes, formatBytes),
+              column.figure('Free', (row) => row.freeBytes, formatBytes),
               column.buttons(({ id }) =>
                 decommissions.some(({ brokerId }) => brokerId === id) ? (
-                  <Action label="Keep" rights={rights}>
+                  <DialogButton label="Keep" rights={rights}>
                     <Keep broker={id} />
-                  </Action>
+                  </DialogButton>
                 ) : (
-                  <Action label="Decommission" kind="danger" rights={rights}>
+                  <DialogButton label="Decommission" kind="danger" rights={rights}>
                     <Decommission broker={id} />
-                  </Action>
+                  </DialogButton>
                 ),
               ),
             ]}
           />
         </>
       )}
-    </Loaded>
+    </WhenLoaded>
   );
 }
 
 function Decommission({ broker }: { broker: number }): VNode {
-  const run = async (fields: Fields): Promise<string> => {
-    const { moves, notes } = await call('decommissionBroker', {
+  const run = async (fields: FormFields): Promise<string> => {
+    const { moves, notes } = await callApi('decommissionBroker', {
       broker,
       force: fields('force') !== '',
     });
@@ -72,14 +72,14 @@ function Decommission({ broker }: { broker: number }): VNode {
       run={run}
     >
       <p>Its replicas move to the other brokers. Then it stops, and leaves the cluster for good.</p>
-      <Check label="Also if partitions end on fewer racks" name="force" />
+      <Checkbox label="Also if partitions end on fewer racks" name="force" />
     </Dialog>
   );
 }
 
 function Keep({ broker }: { broker: number }): VNode {
   const run = (): Promise<string> =>
-    call('decommissionBroker', { broker, cancel: true }).then(() => `Broker ${broker} stays.`);
+    callApi('decommissionBroker', { broker, cancel: true }).then(() => `Broker ${broker} stays.`);
   return (
     <Dialog title={`Keep broker ${broker}`} verb="Keep" run={run}>
       <p>This ends the decommission. Replicas that have moved stay where they are.</p>

@@ -2,10 +2,17 @@ import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useQuery } from '../../api/use-query.ts';
 import { Command } from '../../components/command.tsx';
-import { Badge, Card, State, Stats } from '../../components/layout.tsx';
-import { Empty, Loaded, Notice } from '../../components/states.tsx';
+import { Badge, Card, StateBadge, Stats } from '../../components/layout.tsx';
+import { EmptyState, WhenLoaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { bytes, count, duration, plural, sum, UNKNOWN } from '../../lib/format.ts';
+import {
+  formatBytes,
+  formatCount,
+  formatDuration,
+  plural,
+  sum,
+  UNKNOWN,
+} from '../../lib/format.ts';
 
 type Topic = Output<'describeMirror'>['topics'][number];
 
@@ -14,23 +21,23 @@ const known = (lag: number): number | undefined => (lag < 0 ? undefined : lag);
 
 export function Mirrors(): VNode {
   const none = (
-    <Empty title="No mirrors yet">
+    <EmptyState title="No mirrors yet">
       <Command>relevo mirror create</Command> copies topics from Kafka or Relevo, with their
       offsets.
-    </Empty>
+    </EmptyState>
   );
   return (
-    <Loaded query={useQuery('listMirrors', {}, LIST_EVERY_MS)}>
+    <WhenLoaded query={useQuery('listMirrors', {}, LIST_EVERY_MS)}>
       {({ mirrors }) =>
         mirrors.length === 0 ? none : mirrors.map(({ name }) => <Mirror key={name} name={name} />)
       }
-    </Loaded>
+    </WhenLoaded>
   );
 }
 
 function Mirror({ name }: { name: string }): VNode {
   return (
-    <Loaded query={useQuery('describeMirror', { mirror: name })}>
+    <WhenLoaded query={useQuery('describeMirror', { mirror: name })}>
       {(mirror) => (
         <Card title={name} actions={<code>{mirror.bootstrap.join(', ')}</code>}>
           {mirror.problems.map((text) => (
@@ -41,17 +48,17 @@ function Mirror({ name }: { name: string }): VNode {
           ))}
           <Stats
             of={{
-              State: <State name={mirror.state} />,
-              Lag: count(known(mirror.lag)),
-              Rate: `${bytes(mirror.bytesPerSecond)}/s`,
-              'Time left': mirror.lag === 0 ? 'none' : duration(mirror.timeLeftMs),
+              State: <StateBadge name={mirror.state} />,
+              Lag: formatCount(known(mirror.lag)),
+              Rate: `${formatBytes(mirror.bytesPerSecond)}/s`,
+              'Time left': mirror.lag === 0 ? 'none' : formatDuration(mirror.timeLeftMs),
             }}
           />
           <Table
             id={name}
             label={`Topics of ${name}`}
             rows={mirror.topics}
-            empty={<Empty title="No topics yet" />}
+            empty={<EmptyState title="No topics yet" />}
             columns={(column) => [
               column.link('Topic', (row) => row.name),
               column.text(
@@ -61,7 +68,7 @@ function Mirror({ name }: { name: string }): VNode {
                   row.state === 'stopped' ? (
                     <Badge tone="bad">stopped</Badge>
                   ) : (
-                    <State name={row.state} />
+                    <StateBadge name={row.state} />
                   ),
               ),
               { title: 'Progress', cell: progressOf },
@@ -71,7 +78,7 @@ function Mirror({ name }: { name: string }): VNode {
           />
         </Card>
       )}
-    </Loaded>
+    </WhenLoaded>
   );
 }
 

@@ -1,15 +1,15 @@
 import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
-import { call } from '../../api/call.ts';
-import { onCluster } from '../../api/rights.ts';
+import { callApi } from '../../api/call.ts';
+import { clusterRight } from '../../api/rights.ts';
 import { useQuery } from '../../api/use-query.ts';
 import type { Column, Columns } from '../../components/columns.tsx';
-import { Action, Dialog, PreviewDialog } from '../../components/dialog.tsx';
-import { Field, type Fields } from '../../components/fields.tsx';
+import { DialogButton, Dialog, PreviewDialog } from '../../components/dialog.tsx';
+import { Field, type FormFields } from '../../components/fields.tsx';
 import { Badge, Stats } from '../../components/layout.tsx';
-import { Empty, Loaded, Notice } from '../../components/states.tsx';
+import { EmptyState, WhenLoaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { bytes, count, duration, plural } from '../../lib/format.ts';
+import { formatBytes, formatCount, formatDuration, plural } from '../../lib/format.ts';
 
 type Plan = Output<'rebalance'>;
 
@@ -24,16 +24,16 @@ const moveColumns = <Row extends Omit<Plan['moves'][number], 'bytes'>>(
 ];
 
 export function Moves(): VNode {
-  const rights = [onCluster('alter')];
+  const rights = [clusterRight('alter')];
   return (
-    <Loaded query={useQuery('listMoves', {}, 1_000)}>
+    <WhenLoaded query={useQuery('listMoves', {}, 1_000)}>
       {({ moves, waiting, waitingBytes, remainingMs, rebalancing, balancerMode }) => (
         <>
           <Stats
             of={{
-              Running: count(moves.length),
-              Waiting: waiting > 0 ? `${count(waiting)} (${bytes(waitingBytes)})` : 0,
-              'Time left': duration(remainingMs || undefined),
+              Running: formatCount(moves.length),
+              Waiting: waiting > 0 ? `${formatCount(waiting)} (${formatBytes(waitingBytes)})` : 0,
+              'Time left': formatDuration(remainingMs || undefined),
               Balancer: balancerMode,
             }}
           />
@@ -43,20 +43,20 @@ export function Moves(): VNode {
             tools={
               <div class="actions">
                 {rebalancing ? (
-                  <Action label="Stop the rebalance" rights={rights}>
+                  <DialogButton label="Stop the rebalance" rights={rights}>
                     <StopRebalance />
-                  </Action>
+                  </DialogButton>
                 ) : (
-                  <Action label="Rebalance" kind="primary" rights={rights}>
+                  <DialogButton label="Rebalance" kind="primary" rights={rights}>
                     <Rebalance />
-                  </Action>
+                  </DialogButton>
                 )}
               </div>
             }
             empty={
-              <Empty title="No reassignment is running">
+              <EmptyState title="No reassignment is running">
                 Rebalance to even out the load, or move one partition from the page of its topic.
-              </Empty>
+              </EmptyState>
             }
             columns={(column) => [
               ...moveColumns(column),
@@ -67,7 +67,7 @@ export function Moves(): VNode {
                   <>
                     <progress aria-label="Copied" value={row.copiedBytes / (row.totalBytes || 1)} />{' '}
                     <small>
-                      {bytes(row.copiedBytes)} of {bytes(row.totalBytes)}
+                      {formatBytes(row.copiedBytes)} of {formatBytes(row.totalBytes)}
                     </small>
                     {row.stalled && (
                       <p>
@@ -77,9 +77,9 @@ export function Moves(): VNode {
                   </>
                 ),
               },
-              column.figure('Time left', (row) => row.remainingMs, duration),
+              column.figure('Time left', (row) => row.remainingMs, formatDuration),
               column.buttons((row) => (
-                <Action
+                <DialogButton
                   label="Stop"
                   rights={rights}
                   obstacle={
@@ -88,17 +88,17 @@ export function Moves(): VNode {
                   }
                 >
                   <StopMove {...row} />
-                </Action>
+                </DialogButton>
               )),
             ]}
           />
         </>
       )}
-    </Loaded>
+    </WhenLoaded>
   );
 }
 
-export function SpeedField(): VNode {
+export function ThrottleField(): VNode {
   return (
     <Field
       label="Limit in MiB/s"
@@ -111,15 +111,16 @@ export function SpeedField(): VNode {
   );
 }
 
-export const speedOf = (fields: Fields): number => Number(fields('speed')) * 1024 * 1024;
+export const throttleBytesOf = (fields: FormFields): number =>
+  Number(fields('speed')) * 1024 * 1024;
 
 function Rebalance(): VNode {
   const show = (plan: Plan): VNode => (
     <>
       {plan.moves.length > 0 && (
         <Notice tone="info">
-          This copies {bytes(plan.bytes)} in {plural(plan.moves.length, 'reassignment')}, and takes
-          about {duration(plan.expectedMs)}.
+          This copies {formatBytes(plan.bytes)} in {plural(plan.moves.length, 'reassignment')}, and
+          takes about {formatDuration(plan.expectedMs)}.
         </Notice>
       )}
       {plan.notes.map((note) => (
@@ -130,16 +131,19 @@ function Rebalance(): VNode {
         label="Preview"
         rows={plan.moves}
         columns={moveColumns}
-        empty={<Empty title="Nothing needs to move" />}
+        empty={<EmptyState title="Nothing needs to move" />}
       />
     </>
   );
-  const preview = (fields: Fields): Promise<Plan> =>
-    call('rebalance', { bytesPerSecond: speedOf(fields) });
+  const preview = (fields: FormFields): Promise<Plan> =>
+    callApi('rebalance', { bytesPerSecond: throttleBytesOf(fields) });
   // The controller makes its own plan when it starts, so this one can only be compared with a new one.
-  const execute = async (plan: Plan, fields: Fields): Promise<string | undefined> => {
+  const execute = async (plan: Plan, fields: FormFields): Promise<string | undefined> => {
     if (placementOf(await preview(fields)) !== placementOf(plan)) return undefined;
-    const { moves } = await call('rebalance', { bytesPerSecond: speedOf(fields), execute: true });
+    const { moves } = await callApi('rebalance', {
+      bytesPerSecond: throttleBytesOf(fields),
+      execute: true,
+    });
     return moves.length === 0
       ? 'Nothing needed to move.'
       : `Started ${plural(moves.length, 'reassignment')}.`;
@@ -152,7 +156,7 @@ function Rebalance(): VNode {
       preview={preview}
       execute={execute}
     >
-      <SpeedField />
+      <ThrottleField />
     </PreviewDialog>
   );
 }
@@ -165,7 +169,7 @@ const placementOf = ({ moves }: Plan): string =>
 
 function StopRebalance(): VNode {
   const run = (): Promise<string> =>
-    call('rebalance', { cancel: true }).then(() => 'Stopped the rebalance.');
+    callApi('rebalance', { cancel: true }).then(() => 'Stopped the rebalance.');
   return (
     <Dialog title="Stop the rebalance" verb="Stop" run={run}>
       <p>Replicas that have moved stay where they are.</p>
@@ -175,7 +179,7 @@ function StopRebalance(): VNode {
 
 function StopMove({ topic, partition }: { topic: string; partition: number }): VNode {
   const run = (): Promise<string> =>
-    call('movePartition', { topic, partition, replicas: [] }).then(
+    callApi('movePartition', { topic, partition, replicas: [] }).then(
       () => 'Stopped the reassignment.',
     );
   return (

@@ -1,7 +1,7 @@
 import type { VNode } from 'preact';
-import { onCluster } from '../../api/rights.ts';
+import { clusterRight } from '../../api/rights.ts';
 import { Page, Tabs } from '../../components/layout.tsx';
-import { Needs } from '../../components/states.tsx';
+import { RequireRight } from '../../components/states.tsx';
 import { Backups } from './backups.tsx';
 import { BrokerSettings } from './broker-settings.tsx';
 import { Brokers } from './brokers.tsx';
@@ -17,29 +17,29 @@ export function Operations({ tab }: { tab: string | undefined }): VNode {
         paths={{ Reassignments: 'moves' }}
         tabs={{
           Brokers: (
-            <Needs right={onCluster('describe')}>
+            <RequireRight right={clusterRight('describe')}>
               <Brokers />
-            </Needs>
+            </RequireRight>
           ),
           Reassignments: (
-            <Needs right={onCluster('describe')}>
+            <RequireRight right={clusterRight('describe')}>
               <Moves />
-            </Needs>
+            </RequireRight>
           ),
           Backups: (
-            <Needs right={onCluster('describe')}>
+            <RequireRight right={clusterRight('describe')}>
               <Backups />
-            </Needs>
+            </RequireRight>
           ),
           Mirrors: (
-            <Needs right={onCluster('describe')}>
+            <RequireRight right={clusterRight('describe')}>
               <Mirrors />
-            </Needs>
+            </RequireRight>
           ),
           Settings: (
-            <Needs right={onCluster('describeConfigs')}>
+            <RequireRight right={clusterRight('describeConfigs')}>
               <BrokerSettings />
-            </Needs>
+            </RequireRight>
           ),
         }}
       />

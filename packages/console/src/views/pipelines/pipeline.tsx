@@ -1,10 +1,10 @@
 import { GROUP_SUFFIX, type PipelineStatus } from '@relevo/domain/pipeline-status';
 import type { VNode } from 'preact';
-import { isMissing } from '../../api/use-query.ts';
-import { Page, State, Stats } from '../../components/layout.tsx';
-import { Empty, Loaded, Notice } from '../../components/states.tsx';
+import { isNotFound } from '../../api/use-query.ts';
+import { Page, StateBadge, Stats } from '../../components/layout.tsx';
+import { EmptyState, WhenLoaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { count, duration, sum, time, UNKNOWN } from '../../lib/format.ts';
+import { formatCount, formatDuration, sum, formatTime, UNKNOWN } from '../../lib/format.ts';
 import { pathTo } from '../../lib/router.ts';
 import { SnapshotProgress, lagText, problemText, usePipeline } from './status.tsx';
 
@@ -15,15 +15,17 @@ export function Pipeline({ id }: { id: string }): VNode {
       title={id}
       above={[['Pipelines', '/pipelines']]}
       query={query}
-      status={query.data && <State name={query.data.state} />}
+      status={query.data && <StateBadge name={query.data.state} />}
       actions={
         query.data && <a href={pathTo('groups', id + GROUP_SUFFIX)}>Workers and rebalances</a>
       }
     >
-      {isMissing(query) ? (
-        <Empty title="There is no such pipeline">It has not run yet, or it was reset.</Empty>
+      {isNotFound(query) ? (
+        <EmptyState title="There is no such pipeline">
+          It has not run yet, or it was reset.
+        </EmptyState>
       ) : (
-        <Loaded query={query}>{(status) => <Tasks {...status} />}</Loaded>
+        <WhenLoaded query={query}>{(status) => <Tasks {...status} />}</WhenLoaded>
       )}
     </Page>
   );
@@ -46,27 +48,31 @@ function Tasks({
       {problem && <Notice tone="warning">It is held up: {problemText(problem)}</Notice>}
       {lastError && (
         <Notice tone={state === 'failed' ? 'bad' : 'warning'}>
-          Last error, {time(lastError.atMs)}: {lastError.message}
+          Last error, {formatTime(lastError.atMs)}: {lastError.message}
         </Notice>
       )}
       <Stats
         of={{
           Kind: kind,
           Lag: lagText({ lag }),
-          Workers: count(workers),
-          'Dead letters': count(sum(tasks, (task) => task.deadLetters)),
+          Workers: formatCount(workers),
+          'Dead letters': formatCount(sum(tasks, (task) => task.deadLetters)),
         }}
       />
       <Table
         label="Tasks"
         rows={tasks}
-        empty={<Empty title="No task has reported yet">A sink waits until its topics exist.</Empty>}
+        empty={
+          <EmptyState title="No task has reported yet">
+            A sink waits until its topics exist.
+          </EmptyState>
+        }
         columns={(column) => [
           column.text('Task', (row) => row.task),
           column.text(
             'State',
             (row) => row.state,
-            (row) => <State name={row.state} />,
+            (row) => <StateBadge name={row.state} />,
           ),
           column.text('Worker', (row) => row.worker),
           column.text(
@@ -83,11 +89,11 @@ function Tasks({
               ),
           ),
           { ...column.figure('Lag', (row) => row.lag?.amount), cell: lagText },
-          column.figure('Unfinished for', (row) => row.oldestUnfinishedMs, duration),
+          column.figure('Unfinished for', (row) => row.oldestUnfinishedMs, formatDuration),
           column.text('Held up by', ({ problem: own }) => own && problemText(own)),
           column.figure('Records', (row) => row.records),
           column.figure('Dead letters', (row) => row.deadLetters),
-          column.figure('Reported', (row) => row.atMs, time),
+          column.figure('Reported', (row) => row.atMs, formatTime),
         ]}
       />
     </>

@@ -4,10 +4,10 @@ import { useEffect, useState } from 'preact/hooks';
 import { useQuery } from '../../api/use-query.ts';
 import type { Column } from '../../components/columns.tsx';
 import { Command } from '../../components/command.tsx';
-import { Page, State } from '../../components/layout.tsx';
-import { Empty, Loaded } from '../../components/states.tsx';
+import { Page, StateBadge } from '../../components/layout.tsx';
+import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { plural, time } from '../../lib/format.ts';
+import { plural, formatTime } from '../../lib/format.ts';
 import { pathTo } from '../../lib/router.ts';
 import { SnapshotProgress, lagText, usePipeline } from './status.tsx';
 
@@ -24,15 +24,15 @@ export function Pipelines(): VNode {
   });
   return (
     <Page title="Pipelines">
-      <Loaded query={useQuery('listTopics', {})}>
+      <WhenLoaded query={useQuery('listTopics', {})}>
         {({ topics }) => (
           <Table
             label="Pipelines"
             rows={pipelineIds(topics.map(({ name }) => name))}
             empty={
-              <Empty title="No pipelines to show">
+              <EmptyState title="No pipelines to show">
                 A pipeline appears when <Command>relevo connect run</Command> first runs it.
-              </Empty>
+              </EmptyState>
             }
             columns={(column) => [
               column.text(
@@ -46,7 +46,7 @@ export function Pipelines(): VNode {
                 ),
               ),
               fact('Kind', ({ kind }) => kind),
-              fact('State', ({ state }) => <State name={state} />),
+              fact('State', ({ state }) => <StateBadge name={state} />),
               { ...fact('Workers', ({ workers }) => workers), kind: 'number' },
               { ...fact('Lag', lagText), kind: 'number' },
               fact('Position', ({ progress, tasks }) => {
@@ -56,14 +56,14 @@ export function Pipelines(): VNode {
               {
                 ...fact(
                   'Last error',
-                  ({ lastError: last }) => last && `${time(last.atMs)}: ${last.message}`,
+                  ({ lastError: last }) => last && `${formatTime(last.atMs)}: ${last.message}`,
                 ),
                 kind: 'prose',
               },
             ]}
           />
         )}
-      </Loaded>
+      </WhenLoaded>
     </Page>
   );
 }

@@ -7,9 +7,9 @@ import {
 } from '@relevo/domain/pipeline-status';
 import { RECORDS_MAX } from '@relevo/http-api/limits';
 import type { VNode } from 'preact';
-import { onGroup, onTopic, useMay } from '../../api/rights.ts';
-import { isMissing, useQuery, type Query } from '../../api/use-query.ts';
-import { bytes, count, duration, plural, UNKNOWN } from '../../lib/format.ts';
+import { groupRight, topicRight, useHasRight } from '../../api/rights.ts';
+import { isNotFound, useQuery, type Query } from '../../api/use-query.ts';
+import { formatBytes, formatCount, formatDuration, plural, UNKNOWN } from '../../lib/format.ts';
 
 /**
  * How many recent status records to read per pipeline task. Busy tasks write one each second and
@@ -19,11 +19,12 @@ const REPORTS_PER_TASK = STATUS_REPEAT_MS / 1_000 + 5;
 
 export function usePipeline(id: string): Query<PipelineStatus> {
   const [group, topic] = [id + GROUP_SUFFIX, id + STATUS_SUFFIX];
-  const may = [useMay(onGroup('describe', group)), useMay(onTopic('read', topic))].every(
-    ({ data }) => data,
-  );
+  const may = [
+    useHasRight(groupRight('describe', group)),
+    useHasRight(topicRight('read', topic)),
+  ].every(({ data }) => data);
   const described = useQuery('describeGroup', may ? { group } : undefined);
-  const isKnown = described.data !== undefined || isMissing(described);
+  const isKnown = described.data !== undefined || isNotFound(described);
   const limit = Math.min(REPORTS_PER_TASK * (described.data?.partitions.length || 10), RECORDS_MAX);
   const { data, answeredMs, error } = useQuery(
     'readRecords',
@@ -33,14 +34,14 @@ export function usePipeline(id: string): Query<PipelineStatus> {
   return {
     data: values && pipelineStatus(id, values, described.data),
     answeredMs,
-    error: error ?? (isMissing(described) ? undefined : described.error),
+    error: error ?? (isNotFound(described) ? undefined : described.error),
   };
 }
 
 export function lagText({ lag }: Pick<PipelineStatus, 'lag'>): string {
   if (lag === undefined) return UNKNOWN;
   if (lag.unit === 'records') return (lag.isBound ? 'up to ' : '') + plural(lag.amount, 'record');
-  return (lag.unit === 'ms' ? duration : bytes)(lag.amount);
+  return (lag.unit === 'ms' ? formatDuration : formatBytes)(lag.amount);
 }
 
 export const problemText = ({
@@ -48,14 +49,14 @@ export const problemText = ({
   cause,
   forMs,
 }: NonNullable<PipelineStatus['problem']>): string =>
-  `${message} (${cause}${forMs === undefined ? '' : `, for ${duration(forMs)}`})`;
+  `${message} (${cause}${forMs === undefined ? '' : `, for ${formatDuration(forMs)}`})`;
 
 export function SnapshotProgress({ done, total }: NonNullable<PipelineStatus['progress']>): VNode {
   return (
     <div>
       <progress aria-label="Snapshot" value={done / (total || 1)} />{' '}
       <small>
-        Snapshot: {count(done)} of about {count(Math.max(done, total))} rows
+        Snapshot: {formatCount(done)} of about {formatCount(Math.max(done, total))} rows
       </small>
     </div>
   );

@@ -1,17 +1,17 @@
 import { LISTED_STATES } from '@relevo/domain/queue-headers';
 import type { ApiRecord, Input, Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
-import { call } from '../../api/call.ts';
-import { onGroup, onTopic } from '../../api/rights.ts';
+import { callApi } from '../../api/call.ts';
+import { groupRight, topicRight } from '../../api/rights.ts';
 import { useQuery } from '../../api/use-query.ts';
 import type { Column, Columns } from '../../components/columns.tsx';
-import { Action, Dialog } from '../../components/dialog.tsx';
+import { DialogButton, Dialog } from '../../components/dialog.tsx';
 import { Select } from '../../components/fields.tsx';
-import { State } from '../../components/layout.tsx';
-import { Inline } from '../../components/record-detail.tsx';
-import { Empty, Loaded, Needs } from '../../components/states.tsx';
+import { StateBadge } from '../../components/layout.tsx';
+import { InlineBytes } from '../../components/record-detail.tsx';
+import { EmptyState, WhenLoaded, RequireRight } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { count, time } from '../../lib/format.ts';
+import { formatCount, formatTime } from '../../lib/format.ts';
 import { pathTo, recordPath, setParams, useParams } from '../../lib/router.ts';
 
 type Job = Output<'peekJobs'>['jobs'][number];
@@ -23,7 +23,7 @@ export const jobColumns = <Row extends Job>(column: Columns<Row>): Column<Row>[]
     'State',
     (row) => row.state,
     (row) => (
-      <State
+      <StateBadge
         name={
           row.mayHaveFailed ? 'done, may have failed' : row.isCancelled ? 'cancelled' : row.state
         }
@@ -31,8 +31,8 @@ export const jobColumns = <Row extends Job>(column: Columns<Row>): Column<Row>[]
     ),
   ),
   column.figure('Attempts', (row) => row.attempts || undefined),
-  column.figure('Due', (row) => row.deliverAtMs, time),
-  column.figure('Finished', (row) => row.finishedAtMs, time),
+  column.figure('Due', (row) => row.deliverAtMs, formatTime),
+  column.figure('Finished', (row) => row.finishedAtMs, formatTime),
   column.text('Worker', (row) => row.holder || undefined),
   column.prose('Last report', (row) => row.result || row.progress || row.error || undefined),
 ];
@@ -46,7 +46,7 @@ export function dataColumns<Row>(dataOf: (row: Row) => Data | undefined): Column
       const data = dataOf(row);
       if (data === undefined) return <i>not read</i>;
       return (
-        <Inline
+        <InlineBytes
           value={data[field]}
           encoding={data[`${field}Encoding`]}
           error={field === 'value' ? data.valueError : undefined}
@@ -74,7 +74,9 @@ export function Jobs({
     partitions.find(({ unfinished }) => unfinished) ??
     partitions[0];
   if (chosen === undefined)
-    return <Empty title="No jobs yet">They appear when a worker first asks for them.</Empty>;
+    return (
+      <EmptyState title="No jobs yet">They appear when a worker first asks for them.</EmptyState>
+    );
   return (
     <>
       <div class="toolbar">
@@ -83,7 +85,10 @@ export function Jobs({
           name="partition"
           value={idOf(chosen)}
           onChange={(partition) => setParams({ partition })}
-          options={partitions.map((row) => [idOf(row), `${idOf(row)} (${count(row.unfinished)})`])}
+          options={partitions.map((row) => [
+            idOf(row),
+            `${idOf(row)} (${formatCount(row.unfinished)})`,
+          ])}
         />
         <Select
           label="State"
@@ -93,24 +98,27 @@ export function Jobs({
           options={[['', 'All unfinished'], ...LISTED_STATES]}
         />
       </div>
-      <Needs right={onTopic('read', chosen.topic)}>
+      <RequireRight right={topicRight('read', chosen.topic)}>
         <JobTable queue={queue} topic={chosen.topic} partition={chosen.partition} />
-      </Needs>
+      </RequireRight>
     </>
   );
 }
 
-export function Retry(job: Input<'retryJob'>): VNode {
+export function RetryJob(job: Input<'retryJob'>): VNode {
   const run = async (): Promise<string> => {
-    const { offset, isRepeat } = await call('retryJob', job);
+    const { offset, isRepeat } = await callApi('retryJob', job);
     return `${isRepeat ? 'It was already retried' : 'It runs again'} at offset ${offset}.`;
   };
   return (
-    <Action label="Retry" rights={[onGroup('read', job.queue), onTopic('write', job.topic)]}>
+    <DialogButton
+      label="Retry"
+      rights={[groupRight('read', job.queue), topicRight('write', job.topic)]}
+    >
       <Dialog title="Retry a failed job" verb="Retry" run={run}>
         <p>A retry writes a new record to the partition. Other readers of the topic see it too.</p>
       </Dialog>
-    </Action>
+    </DialogButton>
   );
 }
 
@@ -118,7 +126,7 @@ function JobTable(at: { queue: string; topic: string; partition: number }): VNod
   const param = useParams();
   const state = LISTED_STATES.find((one) => one === param('state'));
   return (
-    <Loaded
+    <WhenLoaded
       query={useQuery('peekJobs', { ...at, state, limit: JOBS_MAX, preview: true, decode: true })}
     >
       {({ jobs }) => (
@@ -128,10 +136,10 @@ function JobTable(at: { queue: string; topic: string; partition: number }): VNod
             label="Jobs"
             rows={jobs}
             empty={
-              <Empty title={`No ${state ?? 'unfinished'} jobs here`}>
+              <EmptyState title={`No ${state ?? 'unfinished'} jobs here`}>
                 To find any job by its key or data,{' '}
                 <a href={pathTo('topics', at.topic, 'search')}>search the topic</a>.
-              </Empty>
+              </EmptyState>
             }
             columns={(column) => [
               column.text(
@@ -140,20 +148,20 @@ function JobTable(at: { queue: string; topic: string; partition: number }): VNod
                 ({ offset }) => <a href={recordPath({ ...at, offset })}>{offset}</a>,
               ),
               ...dataColumns((row: Job) => row.preview),
-              column.figure('Added', (row) => row.preview?.timestamp, time),
+              column.figure('Added', (row) => row.preview?.timestamp, formatTime),
               ...jobColumns(column),
               ...(state === 'failed'
-                ? [column.buttons(({ offset }) => <Retry {...at} offset={offset} />)]
+                ? [column.buttons(({ offset }) => <RetryJob {...at} offset={offset} />)]
                 : []),
             ]}
           />
           {jobs.length === JOBS_MAX && (
             <small>
-              Only the first {count(JOBS_MAX)} {state ?? 'unfinished'} jobs were read.
+              Only the first {formatCount(JOBS_MAX)} {state ?? 'unfinished'} jobs were read.
             </small>
           )}
         </>
       )}
-    </Loaded>
+    </WhenLoaded>
   );
 }

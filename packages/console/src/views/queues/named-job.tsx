@@ -1,14 +1,14 @@
 import type { Input, Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
-import { call } from '../../api/call.ts';
-import { onGroup, onTopic } from '../../api/rights.ts';
-import { isMissing, useQuery } from '../../api/use-query.ts';
-import { Action, Dialog } from '../../components/dialog.tsx';
+import { callApi } from '../../api/call.ts';
+import { groupRight, topicRight } from '../../api/rights.ts';
+import { isNotFound, useQuery } from '../../api/use-query.ts';
+import { DialogButton, Dialog } from '../../components/dialog.tsx';
 import { Field, Select, useSubmit } from '../../components/fields.tsx';
-import { Empty, Loaded, Needs } from '../../components/states.tsx';
+import { EmptyState, WhenLoaded, RequireRight } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { recordPath, setParams, useParams } from '../../lib/router.ts';
-import { jobColumns, Retry } from './jobs.tsx';
+import { jobColumns, RetryJob } from './jobs.tsx';
 
 const UNFINISHED = ['unknown', 'waiting', 'delayed', 'held'];
 const CANCELLATIONS = {
@@ -18,7 +18,7 @@ const CANCELLATIONS = {
 };
 
 /** Finds a job by its `jobId`, and follows its state. */
-export function NamedJob({
+export function JobLookup({
   queue,
   partitions,
 }: { queue: string } & Pick<Output<'describeQueue'>, 'partitions'>): VNode {
@@ -27,7 +27,9 @@ export function NamedJob({
   const [topic, jobId] = [topics.find((one) => one === param('topic')) ?? topics[0], param('name')];
   const { onSubmit } = useSubmit((fields) => setParams({ name: fields('name') }));
   if (topic === undefined)
-    return <Empty title="No jobs yet">They appear when a worker first asks for them.</Empty>;
+    return (
+      <EmptyState title="No jobs yet">They appear when a worker first asks for them.</EmptyState>
+    );
   return (
     <>
       <form class="toolbar" onSubmit={onSubmit}>
@@ -42,9 +44,9 @@ export function NamedJob({
         <button>Find</button>
       </form>
       {jobId !== '' && (
-        <Needs right={onTopic('read', topic)}>
+        <RequireRight right={topicRight('read', topic)}>
           <Found queue={queue} topic={topic} jobId={jobId} />
-        </Needs>
+        </RequireRight>
       )}
     </>
   );
@@ -53,10 +55,12 @@ export function NamedJob({
 function Found(name: { queue: string; topic: string; jobId: string }): VNode {
   const { queue, topic } = name;
   const query = useQuery('getJob', name, 1_000);
-  if (isMissing(query))
-    return <Empty title="No job has this name">None was sent, or it finished long ago.</Empty>;
+  if (isNotFound(query))
+    return (
+      <EmptyState title="No job has this name">None was sent, or it finished long ago.</EmptyState>
+    );
   return (
-    <Loaded query={query}>
+    <WhenLoaded query={query}>
       {(job) => (
         <Table
           label="Job"
@@ -72,24 +76,24 @@ function Found(name: { queue: string; topic: string; jobId: string }): VNode {
             ...jobColumns(column),
             column.buttons(({ partition, offset, state }) => {
               const shown = { queue, topic, partition, offset };
-              if (state === 'failed') return <Retry {...shown} />;
+              if (state === 'failed') return <RetryJob {...shown} />;
               return <>{UNFINISHED.includes(state) && <Cancel {...shown} />}</>;
             }),
           ]}
         />
       )}
-    </Loaded>
+    </WhenLoaded>
   );
 }
 
 /** Cancels the job that is shown, even if another one has taken its name meanwhile. */
 function Cancel(job: Input<'cancelJob'>): VNode {
-  const run = async (): Promise<string> => CANCELLATIONS[(await call('cancelJob', job)).outcome];
+  const run = async (): Promise<string> => CANCELLATIONS[(await callApi('cancelJob', job)).outcome];
   return (
-    <Action label="Cancel the job" kind="danger" rights={[onGroup('read', job.queue)]}>
+    <DialogButton label="Cancel the job" kind="danger" rights={[groupRight('read', job.queue)]}>
       <Dialog title="Cancel the job" verb="Cancel the job" run={run}>
         <p>It will not run in this queue, and its name is free again.</p>
       </Dialog>
-    </Action>
+    </DialogButton>
   );
 }

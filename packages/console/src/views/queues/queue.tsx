@@ -1,19 +1,19 @@
 import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
-import { call } from '../../api/call.ts';
-import { onGroup, onTopic } from '../../api/rights.ts';
+import { callApi } from '../../api/call.ts';
+import { groupRight, topicRight } from '../../api/rights.ts';
 import { useQuery } from '../../api/use-query.ts';
-import { Action, Dialog } from '../../components/dialog.tsx';
+import { DialogButton, Dialog } from '../../components/dialog.tsx';
 import { Page, Stats, Tabs } from '../../components/layout.tsx';
 import { SettingsTable } from '../../components/settings-table.tsx';
-import { Empty, Loaded, Needs, Notice } from '../../components/states.tsx';
+import { EmptyState, WhenLoaded, RequireRight, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { count, plural, sum, time } from '../../lib/format.ts';
+import { formatCount, plural, sum, formatTime } from '../../lib/format.ts';
 import { navigate, pathTo } from '../../lib/router.ts';
-import { causeOf, ProblemText, REPORT_COLUMN, ReportNotices } from '../groups/reports.tsx';
+import { problemCauseOf, ProblemText, REPORT_COLUMN, ReportNotices } from '../groups/reports.tsx';
 import { DeadLetters } from '../topics/dead-letters.tsx';
 import { Jobs } from './jobs.tsx';
-import { NamedJob } from './named-job.tsx';
+import { JobLookup } from './named-job.tsx';
 import { DeadLetterBadge, QueueState } from './queues.tsx';
 
 type Description = Output<'describeQueue'>;
@@ -27,14 +27,14 @@ export function Queue({ name, tab }: { name: string; tab: string | undefined }):
     (row) => row.name === 'share.paused' && row.value === 'true',
   );
   const remove = data && (
-    <Action
+    <DialogButton
       label="Delete"
       kind="danger"
-      rights={[onGroup('delete', name)]}
+      rights={[groupRight('delete', name)]}
       obstacle={data.workers.length > 0 && 'Stop its workers first.'}
     >
       <DeleteQueue queue={name} />
-    </Action>
+    </DialogButton>
   );
   return (
     <Page
@@ -54,7 +54,7 @@ export function Queue({ name, tab }: { name: string; tab: string | undefined }):
       }
       actions={remove}
     >
-      <Loaded query={query}>
+      <WhenLoaded query={query}>
         {(queue) => (
           <>
             {queue.partitions.some(({ unfinished }) => unfinished === undefined) && (
@@ -79,13 +79,13 @@ export function Queue({ name, tab }: { name: string; tab: string | undefined }):
             )}
             <Stats
               of={{
-                Waiting: count(sum(queue.partitions, waitingIn)),
-                Held: count(sum(queue.partitions, ({ held }) => held)),
-                Delayed: count(sum(queue.partitions, ({ delayed }) => delayed)),
+                Waiting: formatCount(sum(queue.partitions, waitingIn)),
+                Held: formatCount(sum(queue.partitions, ({ held }) => held)),
+                Delayed: formatCount(sum(queue.partitions, ({ delayed }) => delayed)),
                 ...(queue.deadLetters && {
-                  'Dead letters': `${queue.deadLetters.isComplete ? '' : '≥ '}${count(queue.deadLetters.count)}`,
+                  'Dead letters': `${queue.deadLetters.isComplete ? '' : '≥ '}${formatCount(queue.deadLetters.count)}`,
                 }),
-                Workers: count(queue.workers.length),
+                Workers: formatCount(queue.workers.length),
               }}
             />
             <Tabs
@@ -93,28 +93,28 @@ export function Queue({ name, tab }: { name: string; tab: string | undefined }):
               current={tab}
               tabs={{
                 Jobs: <Jobs queue={name} partitions={queue.partitions} />,
-                'By name': <NamedJob queue={name} partitions={queue.partitions} />,
+                'By name': <JobLookup queue={name} partitions={queue.partitions} />,
                 'Dead letters': <Failed name={name} {...queue} />,
                 Partitions: <Backlog {...queue} />,
                 Workers: <Workers {...queue} />,
                 Settings: (
                   <SettingsTable
                     settings={queue.settings}
-                    right={onGroup('alterConfigs', name)}
-                    alter={(changes) => call('alterQueueSettings', { queue: name, ...changes })}
+                    right={groupRight('alterConfigs', name)}
+                    alter={(changes) => callApi('alterQueueSettings', { queue: name, ...changes })}
                   />
                 ),
               }}
             />
           </>
         )}
-      </Loaded>
+      </WhenLoaded>
     </Page>
   );
 }
 
 const isStalled = ({ partitions, workers }: Description): boolean =>
-  partitions.some(({ stall }) => stall) || workers.some(causeOf);
+  partitions.some(({ stall }) => stall) || workers.some(problemCauseOf);
 
 /** Names the job that holds up each stalled partition, and its key. */
 function Stalls({ partitions }: Description): VNode {
@@ -133,7 +133,8 @@ function Stalls({ partitions }: Description): VNode {
                 </>
               )}
               It has {plural(stall.waiting, 'job')} behind it
-              {stall.deliverAtMs !== undefined && `, and comes again at ${time(stall.deliverAtMs)}`}
+              {stall.deliverAtMs !== undefined &&
+                `, and comes again at ${formatTime(stall.deliverAtMs)}`}
               {stall.holder !== undefined && `, and is held by ${stall.holder}`}.
             </Notice>
           ),
@@ -152,25 +153,25 @@ const waitingIn = ({
 function Failed({ name, settings }: Description & { name: string }): VNode {
   if (settings.length === 0)
     return (
-      <Empty title="You may not see where the dead letters go">
+      <EmptyState title="You may not see where the dead letters go">
         If you know the topic, open it under <a href="/topics">Topics</a>.
-      </Empty>
+      </EmptyState>
     );
   const topic = settings.find((setting) => setting.name === DEAD_LETTER_TOPIC)?.value;
   if (!topic)
     return (
-      <Empty title="This queue skips jobs that fail">
+      <EmptyState title="This queue skips jobs that fail">
         To keep them, set{' '}
         <a href={`${pathTo('queues', name, 'settings')}?q=${DEAD_LETTER_TOPIC}`}>
           {DEAD_LETTER_TOPIC}
         </a>
         .
-      </Empty>
+      </EmptyState>
     );
   return (
-    <Needs right={onTopic('read', topic)}>
+    <RequireRight right={topicRight('read', topic)}>
       <DeadLetters topic={topic} group={name} />
-    </Needs>
+    </RequireRight>
   );
 }
 
@@ -179,7 +180,9 @@ function Backlog({ partitions }: Description): VNode {
     <Table
       label="Partitions"
       rows={partitions}
-      empty={<Empty title="No partitions">They appear when a worker asks for jobs.</Empty>}
+      empty={
+        <EmptyState title="No partitions">They appear when a worker asks for jobs.</EmptyState>
+      }
       columns={(column) => [
         column.link('Topic', (row) => row.topic),
         column.text('Partition', (row) => row.partition),
@@ -197,7 +200,9 @@ function Workers({ workers }: Description): VNode {
     <Table
       label="Workers"
       rows={workers}
-      empty={<Empty title="No worker is connected">Jobs wait until one takes them.</Empty>}
+      empty={
+        <EmptyState title="No worker is connected">Jobs wait until one takes them.</EmptyState>
+      }
       columns={(column) => [
         column.text('Worker', (row) => row.memberId),
         column.text('Client', (row) => row.clientId),
@@ -211,7 +216,7 @@ function Workers({ workers }: Description): VNode {
 
 function DeleteQueue({ queue }: { queue: string }): VNode {
   const run = async (): Promise<string> => {
-    await call('deleteQueue', { queue });
+    await callApi('deleteQueue', { queue });
     navigate('/queues');
     return `Deleted ${queue}.`;
   };

@@ -1,9 +1,9 @@
 import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
-import { currentLine } from '../../api/brokers.ts';
+import { currentBroker } from '../../api/brokers.ts';
 import { useQuery } from '../../api/use-query.ts';
-import { Badge, Page, State } from '../../components/layout.tsx';
-import { Empty, Loaded, MissingBrokers } from '../../components/states.tsx';
+import { Badge, Page, StateBadge } from '../../components/layout.tsx';
+import { EmptyState, WhenLoaded, MissingBrokers } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { plural } from '../../lib/format.ts';
 import { pathTo } from '../../lib/router.ts';
@@ -14,7 +14,7 @@ type Listed = Output<'listQueues'>['queues'][number];
 export function Queues(): VNode {
   return (
     <Page title="Queues">
-      <Loaded query={useQuery('listQueues', {})}>
+      <WhenLoaded query={useQuery('listQueues', {})}>
         {({ queues, missingBrokers }) => (
           <>
             <MissingBrokers ids={missingBrokers} />
@@ -22,11 +22,11 @@ export function Queues(): VNode {
               label="Queues"
               rows={queues}
               empty={
-                <Empty title="No queues to show">
+                <EmptyState title="No queues to show">
                   A queue hands the records of a topic to workers, as jobs. The first worker creates
                   it:
-                  <pre>{`curl ${currentLine().url}/v1/queues/NAME/take \\\n  --json '{"topic":"TOPIC"}'`}</pre>
-                </Empty>
+                  <pre>{`curl ${currentBroker().url}/v1/queues/NAME/take \\\n  --json '{"topic":"TOPIC"}'`}</pre>
+                </EmptyState>
               }
               columns={(column) => [
                 column.link('Queue', (row) => row.queue),
@@ -52,7 +52,7 @@ export function Queues(): VNode {
             />
           </>
         )}
-      </Loaded>
+      </WhenLoaded>
       <Schedules />
     </Page>
   );
@@ -62,7 +62,7 @@ export function Queues(): VNode {
 export function QueueState(queue: Pick<Listed, 'state' | 'deadLetters'>): VNode {
   const state = queue.state.toLowerCase();
   if (state === 'stable' && mayHaveFailed(queue)) return <Badge>stable</Badge>;
-  return <State name={state === 'empty' ? 'no workers connected' : queue.state} />;
+  return <StateBadge name={state === 'empty' ? 'no workers connected' : queue.state} />;
 }
 
 export function DeadLetterBadge({

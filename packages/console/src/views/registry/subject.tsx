@@ -4,7 +4,7 @@ import { useMemo } from 'preact/hooks';
 import { useQuery } from '../../api/use-query.ts';
 import { optionalNumber, Select } from '../../components/fields.tsx';
 import { Page, Stats } from '../../components/layout.tsx';
-import { Loaded, Notice } from '../../components/states.tsx';
+import { WhenLoaded, Notice } from '../../components/states.tsx';
 import { lineDiff } from '../../lib/line-diff.ts';
 import { schemaPath, setParams, useParams } from '../../lib/router.ts';
 import { indentJson } from '../../lib/values.ts';
@@ -18,9 +18,9 @@ export function Subject({ name }: { name: string }): VNode {
   const version = optionalNumber(useParams()('version'));
   return (
     <Page title={name} above={[['Schemas', '/registry']]}>
-      <Loaded query={useQuery('describeSubject', { subject: name, version }, 0)}>
+      <WhenLoaded query={useQuery('describeSubject', { subject: name, version }, 0)}>
         {(subject) => <Version {...subject} />}
-      </Loaded>
+      </WhenLoaded>
     </Page>
   );
 }
@@ -68,9 +68,9 @@ function Version({ subject, versions, schema, compatibility, mode }: Described):
           ))}
         </div>
       </div>
-      <Loaded query={useQuery('describeSubject', { subject, version: base }, 0)}>
+      <WhenLoaded query={useQuery('describeSubject', { subject, version: base }, 0)}>
         {(old) => <Differences before={old.schema} after={schema} />}
-      </Loaded>
+      </WhenLoaded>
     </>
   );
 }

@@ -3,7 +3,7 @@ import type { VNode } from 'preact';
 import { useQuery } from '../../api/use-query.ts';
 import { Command } from '../../components/command.tsx';
 import { Page } from '../../components/layout.tsx';
-import { Empty, Loaded } from '../../components/states.tsx';
+import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { pathTo } from '../../lib/router.ts';
 
@@ -13,9 +13,9 @@ const REFRESH_MS = 10_000;
 export function Subjects(): VNode {
   return (
     <Page title="Schemas">
-      <Loaded query={useQuery('listSubjects', {}, REFRESH_MS)}>
+      <WhenLoaded query={useQuery('listSubjects', {}, REFRESH_MS)}>
         {({ subjects }) => <SubjectTable rows={subjects} />}
-      </Loaded>
+      </WhenLoaded>
     </Page>
   );
 }
@@ -29,10 +29,10 @@ export function SubjectTable(props: {
       {...props}
       label="Subjects"
       empty={
-        <Empty title="No schemas to show">
+        <EmptyState title="No schemas to show">
           A typed producer registers its schema. You can also run{' '}
           <Command>relevo schema register</Command>.
-        </Empty>
+        </EmptyState>
       }
       columns={(column) => [
         column.text(

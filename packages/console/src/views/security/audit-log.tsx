@@ -4,9 +4,9 @@ import type { VNode } from 'preact';
 import { describeRight } from '../../api/rights.ts';
 import { useQuery } from '../../api/use-query.ts';
 import { Badge, type Tone } from '../../components/layout.tsx';
-import { Empty, Loaded } from '../../components/states.tsx';
+import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { count, time } from '../../lib/format.ts';
+import { formatCount, formatTime } from '../../lib/format.ts';
 import { pathTo, recordPath } from '../../lib/router.ts';
 
 const EVENTS_MAX = 1_000;
@@ -22,20 +22,20 @@ const KINDS: Readonly<Record<string, readonly [label: string, tone: Tone]>> = {
 
 export function AuditLog(): VNode {
   return (
-    <Loaded query={useQuery('listTopics', {}, 5_000)}>
+    <WhenLoaded query={useQuery('listTopics', {}, 5_000)}>
       {({ topics }) => {
         const log = topics.find(({ name }) => name === AUDIT_TOPIC);
         return log ? <Events partitions={log.partitions} /> : <NoEvents />;
       }}
-    </Loaded>
+    </WhenLoaded>
   );
 }
 
 function NoEvents(): VNode {
   return (
-    <Empty title="The audit log is empty">
+    <EmptyState title="The audit log is empty">
       With security on, it records logins, refusals and changes.
-    </Empty>
+    </EmptyState>
   );
 }
 
@@ -48,7 +48,7 @@ function Events({ partitions }: { partitions: number }): VNode {
   });
   const labelOf = ({ kind }: AuditEvent): string => KINDS[kind]?.[0] ?? kind;
   return (
-    <Loaded query={query}>
+    <WhenLoaded query={query}>
       {({ records }) => (
         <Table
           label="Recent events"
@@ -63,12 +63,12 @@ function Events({ partitions }: { partitions: number }): VNode {
             column.text(
               'Time',
               (row) => row.timeMs,
-              (row) => <a href={row.path}>{time(row.timeMs)}</a>,
+              (row) => <a href={row.path}>{formatTime(row.timeMs)}</a>,
             ),
             column.text('Event', labelOf, (row) => (
               <Badge tone={KINDS[row.kind]?.[1] ?? 'plain'}>
                 {labelOf(row)}
-                {row.count > 1 && ` × ${count(row.count)}`}
+                {row.count > 1 && ` × ${formatCount(row.count)}`}
               </Badge>
             )),
             column.text('User', (row) => row.user),
@@ -78,7 +78,7 @@ function Events({ partitions }: { partitions: number }): VNode {
           ]}
         />
       )}
-    </Loaded>
+    </WhenLoaded>
   );
 }
 

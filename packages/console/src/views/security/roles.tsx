@@ -1,31 +1,31 @@
 import type { VNode } from 'preact';
-import { call } from '../../api/call.ts';
-import { onCluster } from '../../api/rights.ts';
+import { callApi } from '../../api/call.ts';
+import { clusterRight } from '../../api/rights.ts';
 import { useQuery } from '../../api/use-query.ts';
-import { Action, Dialog } from '../../components/dialog.tsx';
-import { Field, type Fields } from '../../components/fields.tsx';
-import { Empty, Loaded } from '../../components/states.tsx';
+import { DialogButton, Dialog } from '../../components/dialog.tsx';
+import { Field, type FormFields } from '../../components/fields.tsx';
+import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 
 export function Roles(): VNode {
-  const rights = [onCluster('alter')];
+  const rights = [clusterRight('alter')];
   return (
-    <Loaded query={useQuery('describeSecurity', {})}>
+    <WhenLoaded query={useQuery('describeSecurity', {})}>
       {({ members }) => (
         <Table
           label="Roles"
           rows={members}
           tools={
             <div class="actions">
-              <Action label="Give a role" kind="primary" rights={rights}>
+              <DialogButton label="Give a role" kind="primary" rights={rights}>
                 <GiveRole />
-              </Action>
+              </DialogButton>
             </div>
           }
           empty={
-            <Empty title="Nobody has a role">
+            <EmptyState title="Nobody has a role">
               Give the same role to users that need the same rights.
-            </Empty>
+            </EmptyState>
           }
           columns={(column) => [
             column.text(
@@ -39,21 +39,21 @@ export function Roles(): VNode {
             ),
             column.text('User', (row) => row.user),
             column.buttons((row) => (
-              <Action label="Remove" kind="danger" rights={rights}>
+              <DialogButton label="Remove" kind="danger" rights={rights}>
                 <RemoveRole {...row} />
-              </Action>
+              </DialogButton>
             )),
           ]}
         />
       )}
-    </Loaded>
+    </WhenLoaded>
   );
 }
 
 function GiveRole(): VNode {
-  const run = async (fields: Fields): Promise<string> => {
+  const run = async (fields: FormFields): Promise<string> => {
     const [user, role] = [fields('user'), fields('role')];
-    await call('alterRights', { addMembers: [{ user, role }] });
+    await callApi('alterRights', { addMembers: [{ user, role }] });
     return `${user} has the role ${role}.`;
   };
   return (
@@ -66,7 +66,7 @@ function GiveRole(): VNode {
 
 function RemoveRole({ user, role }: { user: string; role: string }): VNode {
   const run = (): Promise<string> =>
-    call('alterRights', { removeMembers: [{ user, role }] }).then(
+    callApi('alterRights', { removeMembers: [{ user, role }] }).then(
       () => `Removed ${user} from ${role}.`,
     );
   return (

@@ -1,34 +1,34 @@
 import { ACTIONS, CLUSTER_NAME, RESOURCE_TYPES, type Acl } from '@relevo/base/rights';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import { call } from '../../api/call.ts';
-import { onCluster } from '../../api/rights.ts';
+import { callApi } from '../../api/call.ts';
+import { clusterRight } from '../../api/rights.ts';
 import { useQuery } from '../../api/use-query.ts';
-import { Action, Dialog } from '../../components/dialog.tsx';
-import { Check, Field, Select, type Fields } from '../../components/fields.tsx';
+import { DialogButton, Dialog } from '../../components/dialog.tsx';
+import { Checkbox, Field, Select, type FormFields } from '../../components/fields.tsx';
 import { Badge } from '../../components/layout.tsx';
-import { Empty, Loaded } from '../../components/states.tsx';
+import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 
 export function Rules(): VNode {
-  const rights = [onCluster('alter')];
+  const rights = [clusterRight('alter')];
   return (
-    <Loaded query={useQuery('describeSecurity', {})}>
+    <WhenLoaded query={useQuery('describeSecurity', {})}>
       {({ rules }) => (
         <Table
           label="ACLs"
           rows={rules}
           tools={
             <div class="actions">
-              <Action label="Add an ACL" kind="primary" rights={rights}>
+              <DialogButton label="Add an ACL" kind="primary" rights={rights}>
                 <AddRule />
-              </Action>
+              </DialogButton>
             </div>
           }
           empty={
-            <Empty title="No ACLs">
+            <EmptyState title="No ACLs">
               Add one to let a user or a role work with topics, groups, subjects or the cluster.
-            </Empty>
+            </EmptyState>
           }
           columns={(column) => [
             column.text('Who', (row) => row.principal),
@@ -39,14 +39,14 @@ export function Rules(): VNode {
             column.prose('On', resourceOf),
             column.text('From host', (row) => (row.host === '*' ? 'any' : row.host)),
             column.buttons((row) => (
-              <Action label="Remove" kind="danger" rights={rights}>
+              <DialogButton label="Remove" kind="danger" rights={rights}>
                 <RemoveRule rule={row} />
-              </Action>
+              </DialogButton>
             )),
           ]}
         />
       )}
-    </Loaded>
+    </WhenLoaded>
   );
 }
 
@@ -63,7 +63,7 @@ function resourceOf({ type, name, prefixed }: Acl): string {
 function AddRule(): VNode {
   const [type, setType] = useState('topic');
   const [action, setAction] = useState('read');
-  const run = async (fields: Fields): Promise<string> => {
+  const run = async (fields: FormFields): Promise<string> => {
     const rule: Acl = {
       principal: fields('principal'),
       action: action as Acl['action'],
@@ -73,7 +73,7 @@ function AddRule(): VNode {
       prefixed: fields('prefixed') !== '',
       deny: fields('effect') === 'deny',
     };
-    await call('alterRights', { addRules: [rule] });
+    await callApi('alterRights', { addRules: [rule] });
     return 'Added the ACL.';
   };
   return (
@@ -112,7 +112,7 @@ function AddRule(): VNode {
             hint={`* stands for all. ${type === 'subject' ? 'To register is write. Whoever may read or write topic T may also read T-key and T-value.' : 'A queue is a group.'}`}
             required
           />
-          <Check label="Also all that begin with it" name="prefixed" />
+          <Checkbox label="Also all that begin with it" name="prefixed" />
         </>
       )}
       <Field label="From host" name="host" placeholder="Any IP address" />
@@ -122,7 +122,7 @@ function AddRule(): VNode {
 
 function RemoveRule({ rule }: { rule: Acl }): VNode {
   const run = (): Promise<string> =>
-    call('alterRights', { removeRules: [rule] }).then(() => 'Removed the ACL.');
+    callApi('alterRights', { removeRules: [rule] }).then(() => 'Removed the ACL.');
   return (
     <Dialog title="Remove the ACL" verb="Remove" confirm={rule.principal} run={run}>
       <p>

@@ -1,9 +1,9 @@
 import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
 import type { VNode } from 'preact';
 import { useContext } from 'preact/hooks';
-import { onCluster, onTopic, SessionContext } from '../../api/rights.ts';
+import { clusterRight, topicRight, SessionContext } from '../../api/rights.ts';
 import { Badge, Page, Tabs } from '../../components/layout.tsx';
-import { Needs, Notice } from '../../components/states.tsx';
+import { RequireRight, Notice } from '../../components/states.tsx';
 import { AuditLog } from './audit-log.tsx';
 import { Roles } from './roles.tsx';
 import { Rules } from './rules.tsx';
@@ -34,24 +34,24 @@ export function Security({ tab }: { tab: string | undefined }): VNode {
         paths={{ ACLs: 'rights' }}
         tabs={{
           Users: (
-            <Needs right={onCluster('describe')}>
+            <RequireRight right={clusterRight('describe')}>
               <Users />
-            </Needs>
+            </RequireRight>
           ),
           Roles: (
-            <Needs right={onCluster('describe')}>
+            <RequireRight right={clusterRight('describe')}>
               <Roles />
-            </Needs>
+            </RequireRight>
           ),
           ACLs: (
-            <Needs right={onCluster('describe')}>
+            <RequireRight right={clusterRight('describe')}>
               <Rules />
-            </Needs>
+            </RequireRight>
           ),
           'Audit log': (
-            <Needs right={onTopic('read', AUDIT_TOPIC)}>
+            <RequireRight right={topicRight('read', AUDIT_TOPIC)}>
               <AuditLog />
-            </Needs>
+            </RequireRight>
           ),
         }}
       />

@@ -1,31 +1,31 @@
 import type { VNode } from 'preact';
-import { call } from '../../api/call.ts';
-import { onCluster } from '../../api/rights.ts';
+import { callApi } from '../../api/call.ts';
+import { clusterRight } from '../../api/rights.ts';
 import { useQuery } from '../../api/use-query.ts';
-import { Action, Dialog } from '../../components/dialog.tsx';
-import { Field, type Fields } from '../../components/fields.tsx';
-import { Empty, Loaded } from '../../components/states.tsx';
+import { DialogButton, Dialog } from '../../components/dialog.tsx';
+import { Field, type FormFields } from '../../components/fields.tsx';
+import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 
 export function Users(): VNode {
-  const rights = [onCluster('alter')];
+  const rights = [clusterRight('alter')];
   return (
-    <Loaded query={useQuery('describeSecurity', {})}>
+    <WhenLoaded query={useQuery('describeSecurity', {})}>
       {({ users, members, rules }) => (
         <Table
           label="Users"
           rows={users}
           tools={
             <div class="actions">
-              <Action label="Create user" kind="primary" rights={rights}>
+              <DialogButton label="Create user" kind="primary" rights={rights}>
                 <CreateUser taken={users} />
-              </Action>
+              </DialogButton>
             </div>
           }
           empty={
-            <Empty title="No users have been created">
+            <EmptyState title="No users have been created">
               Create one for each person and application.
-            </Empty>
+            </EmptyState>
           }
           columns={(column) => [
             column.text(
@@ -47,26 +47,26 @@ export function Users(): VNode {
             ),
             column.buttons((user) => (
               <>
-                <Action label="Change password" rights={rights}>
+                <DialogButton label="Change password" rights={rights}>
                   <ChangePassword user={user} />
-                </Action>
-                <Action label="Delete" kind="danger" rights={rights}>
+                </DialogButton>
+                <DialogButton label="Delete" kind="danger" rights={rights}>
                   <DeleteUser user={user} />
-                </Action>
+                </DialogButton>
               </>
             )),
           ]}
         />
       )}
-    </Loaded>
+    </WhenLoaded>
   );
 }
 
 function CreateUser({ taken }: { taken: readonly string[] }): VNode {
-  const run = async (fields: Fields): Promise<string> => {
+  const run = async (fields: FormFields): Promise<string> => {
     const user = fields('user');
     if (taken.includes(user)) throw new Error(`${user} exists. Choose another name.`);
-    await call('setPassword', { user, password: fields('password') });
+    await callApi('setPassword', { user, password: fields('password') });
     return `Created ${user}. Give it a role or ACLs next.`;
   };
   return (
@@ -90,8 +90,8 @@ function CreateUser({ taken }: { taken: readonly string[] }): VNode {
 }
 
 function ChangePassword({ user }: { user: string }): VNode {
-  const run = (fields: Fields): Promise<string> =>
-    call('setPassword', { user, password: fields('password') }).then(
+  const run = (fields: FormFields): Promise<string> =>
+    callApi('setPassword', { user, password: fields('password') }).then(
       () => `Changed the password of ${user}.`,
     );
   return (
@@ -109,7 +109,7 @@ function ChangePassword({ user }: { user: string }): VNode {
 }
 
 function DeleteUser({ user }: { user: string }): VNode {
-  const run = (): Promise<string> => call('deleteUser', { user }).then(() => `Deleted ${user}.`);
+  const run = (): Promise<string> => callApi('deleteUser', { user }).then(() => `Deleted ${user}.`);
   return (
     <Dialog title="Delete the user" verb="Delete" confirm={user} run={run}>
       <p>It loses its password, its roles and the ACLs that allow it something.</p>

@@ -1,4 +1,4 @@
-import { partitionTimes, type PartitionTime } from '@relevo/domain/stream-times';
+import { partitionEventTimes, type PartitionTime } from '@relevo/domain/stream-times';
 import {
   TOPOLOGY_SUFFIX,
   addressOf,
@@ -9,21 +9,21 @@ import {
 } from '@relevo/domain/stream-topology';
 import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
-import { onTopic } from '../../api/rights.ts';
-import { isMissing, useQuery } from '../../api/use-query.ts';
-import { Badge, Page, State, Stats, Tabs } from '../../components/layout.tsx';
-import { Empty, Loaded, Needs } from '../../components/states.tsx';
+import { topicRight } from '../../api/rights.ts';
+import { isNotFound, useQuery } from '../../api/use-query.ts';
+import { Badge, Page, StateBadge, Stats, Tabs } from '../../components/layout.tsx';
+import { EmptyState, WhenLoaded, RequireRight } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { count, duration, exactTime, time } from '../../lib/format.ts';
+import { formatCount, formatDuration, formatExactTime, formatTime } from '../../lib/format.ts';
 import { pathTo } from '../../lib/router.ts';
 import {
   LAG_COLUMN,
   LagCharts,
-  causeIn,
-  lagIn,
+  memberProblemCause,
+  totalLagOf,
   LagNotices,
   lagStats,
-  stateOf,
+  groupStatusLabel,
   type GroupLag,
 } from '../groups/lag.tsx';
 import { Topology } from './topology.tsx';
@@ -36,9 +36,9 @@ const NO_GROUP: Group = { state: 'Empty', members: [], partitions: [], history: 
 export function Application({ id, tab }: { id: string; tab: string | undefined }): VNode {
   const query = useQuery('describeGroup', { group: id }, 2_000);
   const withTopology = (show: (topology: StoredTopology) => VNode): VNode => (
-    <Needs right={onTopic('read', id + TOPOLOGY_SUFFIX)}>
+    <RequireRight right={topicRight('read', id + TOPOLOGY_SUFFIX)}>
       <Stored id={id} show={show} />
-    </Needs>
+    </RequireRight>
   );
   return (
     <Page
@@ -47,10 +47,10 @@ export function Application({ id, tab }: { id: string; tab: string | undefined }
       query={query}
       status={
         query.data && (
-          <State
-            name={stateOf({
+          <StateBadge
+            name={groupStatusLabel({
               ...query.data,
-              cause: causeIn(query.data),
+              cause: memberProblemCause(query.data),
               state: applicationState(query.data.state),
             })}
           />
@@ -58,24 +58,24 @@ export function Application({ id, tab }: { id: string; tab: string | undefined }
       }
       actions={query.data && <a href={pathTo('groups', id)}>Partitions and rebalances</a>}
     >
-      <Loaded<Group> query={isMissing(query) ? { data: NO_GROUP } : query}>
+      <WhenLoaded<Group> query={isNotFound(query) ? { data: NO_GROUP } : query}>
         {(group) => (
           <>
             <LagNotices {...group} />
-            <Stats of={{ ...lagStats(group), Instances: count(group.members.length) }} />
+            <Stats of={{ ...lagStats(group), Instances: formatCount(group.members.length) }} />
             <Tabs
               base={pathTo('streams', id)}
               current={tab}
               tabs={{
                 Topology: withTopology((topology) => (
                   <>
-                    <Slowest times={partitionTimes(topology.stores, group.partitions)} />
+                    <Slowest times={partitionEventTimes(topology.stores, group.partitions)} />
                     <Topology topology={topology} partitions={group.partitions} />
                   </>
                 )),
                 Lag: <LagCharts {...group} />,
                 Time: withTopology(({ stores }) => (
-                  <Times times={partitionTimes(stores, group.partitions)} />
+                  <Times times={partitionEventTimes(stores, group.partitions)} />
                 )),
                 Instances: <Instances {...group} />,
                 Stores: withTopology((topology) => <Stores {...topology} />),
@@ -83,7 +83,7 @@ export function Application({ id, tab }: { id: string; tab: string | undefined }
             />
           </>
         )}
-      </Loaded>
+      </WhenLoaded>
     </Page>
   );
 }
@@ -91,23 +91,31 @@ export function Application({ id, tab }: { id: string; tab: string | undefined }
 function Stored({ id, show }: { id: string; show: (topology: StoredTopology) => VNode }): VNode {
   const topic = id + TOPOLOGY_SUFFIX;
   const query = useQuery('readRecords', { topic, partitions: [0], from: '-1', values: 'text' });
-  if (isMissing(query))
-    return <Empty title="There is no such application">It has not run yet, or it was reset.</Empty>;
+  if (isNotFound(query))
+    return (
+      <EmptyState title="There is no such application">
+        It has not run yet, or it was reset.
+      </EmptyState>
+    );
   return (
-    <Loaded query={query}>
+    <WhenLoaded query={query}>
       {({ records: [record] }) => {
         if (record === undefined)
-          return <Empty title="No topology yet">The application stores it when it starts.</Empty>;
+          return (
+            <EmptyState title="No topology yet">
+              The application stores it when it starts.
+            </EmptyState>
+          );
         const topology = parseTopology(String(record.value));
         if (topology !== undefined) return show(topology);
         return (
-          <Empty title="The topology cannot be read">
+          <EmptyState title="The topology cannot be read">
             The last record of <a href={pathTo('topics', topic)}>{topic}</a> comes from a newer
             version, or from another program.
-          </Empty>
+          </EmptyState>
         );
       }}
-    </Loaded>
+    </WhenLoaded>
   );
 }
 
@@ -118,8 +126,8 @@ function Slowest({ times }: { times: readonly PartitionTime[] }): VNode | null {
   return (
     <p>
       Windows and timers wait for <code>{`${topic}-${partition}`}</code>, which{' '}
-      {timeMs === null ? 'has no event time yet' : `is at ${exactTime(timeMs)}`}
-      {behindMs ? `, ${duration(behindMs)} behind others` : ''}.
+      {timeMs === null ? 'has no event time yet' : `is at ${formatExactTime(timeMs)}`}
+      {behindMs ? `, ${formatDuration(behindMs)} behind others` : ''}.
     </p>
   );
 }
@@ -129,11 +137,11 @@ function Times({ times }: { times: readonly PartitionTime[] }): VNode {
     <Table
       label="Event time"
       rows={times}
-      empty={<Empty title="No event time">No partition feeds a window or a timer.</Empty>}
+      empty={<EmptyState title="No event time">No partition feeds a window or a timer.</EmptyState>}
       columns={(column) => [
         column.text('Partition', (row) => `${row.topic}-${row.partition}`),
-        column.figure('Event time', (row) => row.timeMs ?? undefined, time),
-        column.figure('Behind others', (row) => row.behindMs ?? undefined, duration),
+        column.figure('Event time', (row) => row.timeMs ?? undefined, formatTime),
+        column.figure('Behind others', (row) => row.behindMs ?? undefined, formatDuration),
         column.prose('Holds back', (row) => row.holdsBack.join(', ')),
       ]}
     />
@@ -143,13 +151,15 @@ function Times({ times }: { times: readonly PartitionTime[] }): VNode {
 function Instances({ members, partitions }: Group): VNode {
   const rows = members.map((member) => {
     const owned = partitions.filter(({ memberId }) => memberId === member.memberId);
-    return { ...member, ...lagIn(owned), owned };
+    return { ...member, ...totalLagOf(owned), owned };
   });
   return (
     <Table
       label="Instances"
       rows={rows}
-      empty={<Empty title="No instance runs">The next one goes on from the last commit.</Empty>}
+      empty={
+        <EmptyState title="No instance runs">The next one goes on from the last commit.</EmptyState>
+      }
       columns={(column) => [
         column.text(
           'Instance',
@@ -166,7 +176,7 @@ function Instances({ members, partitions }: Group): VNode {
         column.figure('Topology epoch', (row) => topologyEpochOf(row.memberId)),
         column.figure('Partitions', (row) => row.owned.length),
         LAG_COLUMN,
-        column.figure('Joined', (row) => row.joinedMs, time),
+        column.figure('Joined', (row) => row.joinedMs, formatTime),
       ]}
     />
   );
@@ -177,7 +187,7 @@ function Stores({ stores }: StoredTopology): VNode {
     <Table
       label="Stores"
       rows={stores}
-      empty={<Empty title="No stores">No step of this application has state.</Empty>}
+      empty={<EmptyState title="No stores">No step of this application has state.</EmptyState>}
       columns={(column) => [
         column.text('Store', (row) => row.name),
         column.text('Kind', (row) => row.kind),

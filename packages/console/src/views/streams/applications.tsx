@@ -2,12 +2,12 @@ import { applicationIds, applicationState } from '@relevo/domain/stream-topology
 import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useQuery } from '../../api/use-query.ts';
-import { Page, State } from '../../components/layout.tsx';
-import { Empty, Loaded, MissingBrokers } from '../../components/states.tsx';
+import { Page, StateBadge } from '../../components/layout.tsx';
+import { EmptyState, WhenLoaded, MissingBrokers } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { duration, trend } from '../../lib/format.ts';
+import { formatDuration, formatTrend } from '../../lib/format.ts';
 import { pathTo } from '../../lib/router.ts';
-import { LAG_COLUMN, LAG_TIME_COLUMN, stateOf } from '../groups/lag.tsx';
+import { LAG_COLUMN, LAG_TIME_COLUMN, groupStatusLabel } from '../groups/lag.tsx';
 
 export function Applications(): VNode {
   const topics = useQuery('listTopics', {});
@@ -15,9 +15,9 @@ export function Applications(): VNode {
   const data = topics.data && groups.data && { ...topics.data, ...groups.data };
   return (
     <Page title="Streams">
-      <Loaded query={{ ...groups, data, error: topics.error ?? groups.error }}>
+      <WhenLoaded query={{ ...groups, data, error: topics.error ?? groups.error }}>
         {(both) => <List {...both} />}
-      </Loaded>
+      </WhenLoaded>
     </Page>
   );
 }
@@ -39,9 +39,9 @@ function List({
         label="Applications"
         rows={rows}
         empty={
-          <Empty title="No stream applications to show">
+          <EmptyState title="No stream applications to show">
             A program that uses <code>relevo/streams</code> appears when it first runs.
-          </Empty>
+          </EmptyState>
         }
         columns={(column) => [
           column.text(
@@ -53,12 +53,14 @@ function List({
               </a>
             ),
           ),
-          column.text('State', stateOf, (row) => <State name={stateOf(row)} />),
+          column.text('State', groupStatusLabel, (row) => (
+            <StateBadge name={groupStatusLabel(row)} />
+          )),
           column.figure('Instances', (row) => row.members),
           LAG_COLUMN,
           LAG_TIME_COLUMN,
-          column.figure('Trend', (row) => row.lagPerSecond, trend),
-          column.figure('Caught up in', (row) => row.caughtUpInMs, duration),
+          column.figure('Trend', (row) => row.lagPerSecond, formatTrend),
+          column.figure('Caught up in', (row) => row.caughtUpInMs, formatDuration),
         ]}
       />
     </>

@@ -6,7 +6,7 @@
 import type { StoredTopology } from '@relevo/domain/stream-topology';
 import { sum } from '../../lib/format.ts';
 
-export const BOX = { width: 216, height: 44 } as const;
+export const BOX_SIZE = { width: 216, height: 44 } as const;
 const GAP = 24;
 
 interface Place {
@@ -23,7 +23,7 @@ export interface Box extends Place {
   readonly detail?: string;
 }
 
-export interface Layout {
+export interface TopologyLayout {
   readonly boxes: readonly Box[];
   /** The SVG path of each edge. */
   readonly edges: readonly string[];
@@ -32,9 +32,9 @@ export interface Layout {
   readonly height: number;
 }
 
-export const topOf = ({ row }: Place): number => GAP + row * (BOX.height + GAP);
+export const boxTopOf = ({ row }: Place): number => GAP + row * (BOX_SIZE.height + GAP);
 
-export function layoutOf(topology: StoredTopology): Layout {
+export function layOutTopology(topology: StoredTopology): TopologyLayout {
   const boxes = boxesOf(topology);
   // Move each box down to the row just above the highest box that it feeds, to keep edges short.
   for (const box of boxes.toReversed()) {
@@ -63,7 +63,7 @@ export function layoutOf(topology: StoredTopology): Layout {
     edges,
     left,
     width: right - left,
-    height: GAP + rows.length * (BOX.height + GAP),
+    height: GAP + rows.length * (BOX_SIZE.height + GAP),
   };
 }
 
@@ -72,7 +72,7 @@ function boxesOf({ steps, internalTopics }: StoredTopology): Box[] {
   const boxes: Box[] = [];
   const add = (box: Pick<Box, 'kind' | 'name' | 'detail' | 'inputs'>): Box => {
     const row = Math.max(0, ...box.inputs.map((input) => input.row + 1));
-    const placed = { ...box, row, x: 0, width: BOX.width };
+    const placed = { ...box, row, x: 0, width: BOX_SIZE.width };
     boxes.push(placed);
     return placed;
   };
@@ -109,7 +109,7 @@ function spread(row: readonly Place[]): void {
 }
 
 function pathOf(from: Place, to: Place): string {
-  const y = topOf(from) + BOX.height;
+  const y = boxTopOf(from) + BOX_SIZE.height;
   const [before] = from.width === 0 ? from.inputs : [];
   const start = before === undefined ? `M${from.x} ${y}` : `${pathOf(before, from)}V${y}`;
   return `${start}C${from.x} ${y + GAP * 0.7} ${to.x} ${y} ${to.x} ${y + GAP * 0.75}V${y + GAP}`;

@@ -1,8 +1,8 @@
 import type { StoredTopology } from '@relevo/domain/stream-topology';
 import type { VNode } from 'preact';
 import { pathTo } from '../../lib/router.ts';
-import { lagIn, unread, type GroupLag } from '../groups/lag.tsx';
-import { BOX, layoutOf, topOf, type Box } from './topology-layout.ts';
+import { totalLagOf, lagCountText, type GroupLag } from '../groups/lag.tsx';
+import { BOX_SIZE, layOutTopology, boxTopOf, type Box } from './topology-layout.ts';
 
 type Partitions = GroupLag['partitions'];
 
@@ -13,7 +13,7 @@ export function Topology({
   topology: StoredTopology;
   partitions: Partitions;
 }): VNode {
-  const { boxes, edges, left, width, height } = layoutOf(topology);
+  const { boxes, edges, left, width, height } = layOutTopology(topology);
   return (
     <section class="card topology" aria-label="Topology">
       <svg width={width} height={height} viewBox={`${left} 0 ${width} ${height}`}>
@@ -24,7 +24,7 @@ export function Topology({
           <path d={edge} marker-end="url(#arrow)" />
         ))}
         {boxes.map((box) => (
-          <foreignObject x={box.x - BOX.width / 2} y={topOf(box)} {...BOX}>
+          <foreignObject x={box.x - BOX_SIZE.width / 2} y={boxTopOf(box)} {...BOX_SIZE}>
             <Content box={box} partitions={partitions} />
           </foreignObject>
         ))}
@@ -58,7 +58,7 @@ function Content({
       </a>
       <small>
         {kind === 'late' ? 'late records' : kind}
-        {isRead && <b>, lag {unread(lagIn(own))}</b>}
+        {isRead && <b>, lag {lagCountText(totalLagOf(own))}</b>}
         {isStalled && ', stalled'}
       </small>
     </div>

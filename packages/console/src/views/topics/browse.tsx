@@ -1,20 +1,26 @@
 import type { Input, Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
-import { currentLine } from '../../api/brokers.ts';
-import { refresh, useQuery } from '../../api/use-query.ts';
+import { currentBroker } from '../../api/brokers.ts';
+import { refreshQueries, useQuery } from '../../api/use-query.ts';
 import { Toggle, useSubmit } from '../../components/fields.tsx';
 import { RecordList } from '../../components/record-list.tsx';
-import { Empty, Loaded } from '../../components/states.tsx';
+import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { plural } from '../../lib/format.ts';
 import { setParams, useParams } from '../../lib/router.ts';
-import { Live } from './live.tsx';
+import { LiveRecords } from './live.tsx';
 import { RangeFields, rangeOf, rangeParams } from './range.tsx';
-import { Export, KeyFormat, Skipped } from './record-tools.tsx';
+import { ExportRecords, KeyFormat, SkippedRecordsNotice } from './record-tools.tsx';
 import { SearchResults } from './search-results.tsx';
 
 const PAGE_RECORDS = 100;
 
-export function Browse({ topic, partitions: total }: { topic: string; partitions: number }): VNode {
+export function BrowseRecords({
+  topic,
+  partitions: total,
+}: {
+  topic: string;
+  partitions: number;
+}): VNode {
   const param = useParams();
   const { from, until, partitions } = rangeOf(param);
   const isLive = param('live') !== '';
@@ -26,7 +32,7 @@ export function Browse({ topic, partitions: total }: { topic: string; partitions
   const range = JSON.stringify([from, until, partitions]);
   const { onSubmit } = useSubmit((fields) => {
     setParams({ ...rangeParams(fields), live: '', cursor: '' });
-    refresh();
+    refreshQueries();
   });
   return (
     <>
@@ -49,7 +55,10 @@ export function Browse({ topic, partitions: total }: { topic: string; partitions
           </div>
         </form>
         {isLive && (
-          <Live key={`${range} ${tail} ${input.decode}`} input={{ ...input, from: `-${tail}` }} />
+          <LiveRecords
+            key={`${range} ${tail} ${input.decode}`}
+            input={{ ...input, from: `-${tail}` }}
+          />
         )}
         {!isLive && !from && <Newest input={{ ...page, until }} />}
         {!isLive && from && !until && <Oldest input={{ ...page, from }} />}
@@ -64,17 +73,17 @@ export function Browse({ topic, partitions: total }: { topic: string; partitions
 
 function Newest({ input }: { input: Input<'readNewestRecords'> }): VNode {
   return (
-    <Loaded query={useQuery('readNewestRecords', input, 0)}>
+    <WhenLoaded query={useQuery('readNewestRecords', input, 0)}>
       {(page) => (
         <RecordPage {...page} topic={input.topic} order="newest first" more="Older records" />
       )}
-    </Loaded>
+    </WhenLoaded>
   );
 }
 
 function Oldest({ input }: { input: Input<'readRecords'> }): VNode {
   return (
-    <Loaded query={useQuery('readRecords', input, 0)}>
+    <WhenLoaded query={useQuery('readRecords', input, 0)}>
       {({ records, skipped = [], cursor, atEnd }) => (
         <RecordPage
           records={records}
@@ -85,7 +94,7 @@ function Oldest({ input }: { input: Input<'readRecords'> }): VNode {
           more="Next page"
         />
       )}
-    </Loaded>
+    </WhenLoaded>
   );
 }
 
@@ -98,22 +107,22 @@ interface PageProps extends Output<'readNewestRecords'> {
 function RecordPage({ topic, records, skipped, cursor, order, more }: PageProps): VNode {
   if (records.length === 0 && skipped.length === 0 && cursor === undefined) {
     return (
-      <Empty title="No records here">
+      <EmptyState title="No records here">
         Start somewhere else, write a record, or send one from a terminal:
-        <pre>{`curl ${currentLine().url}/v1/topics/${topic}/records \\\n  --json '{"records":[{"key":"k","value":{"n":1}}]}'`}</pre>
-      </Empty>
+        <pre>{`curl ${currentBroker().url}/v1/topics/${topic}/records \\\n  --json '{"records":[{"key":"k","value":{"n":1}}]}'`}</pre>
+      </EmptyState>
     );
   }
   const next = new URLSearchParams(location.search);
   next.set('cursor', cursor ?? '');
   return (
     <>
-      <Skipped title="Not listed" parts={skipped} />
+      <SkippedRecordsNotice title="Not listed" parts={skipped} />
       <RecordList records={records} />
       <footer>
         {plural(records.length, 'record')}, {order}
         <div class="actions">
-          <Export records={records} />
+          <ExportRecords records={records} />
           {cursor !== undefined && <a href={`?${next.toString()}`}>{more}</a>}
         </div>
       </footer>

@@ -1,10 +1,10 @@
 import type { VNode } from 'preact';
 import { useQuery } from '../../api/use-query.ts';
-import { State } from '../../components/layout.tsx';
-import { Empty, Loaded, Notice } from '../../components/states.tsx';
+import { StateBadge } from '../../components/layout.tsx';
+import { EmptyState, WhenLoaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { pathTo } from '../../lib/router.ts';
-import { LAG_COLUMN, LAG_TIME_COLUMN, stateOf } from '../groups/lag.tsx';
+import { LAG_COLUMN, LAG_TIME_COLUMN, groupStatusLabel } from '../groups/lag.tsx';
 
 const SECTIONS = {
   group: 'groups',
@@ -17,7 +17,7 @@ const REFRESH_MS = 10_000;
 
 export function Consumers({ topic }: { topic: string }): VNode {
   return (
-    <Loaded query={useQuery('listConsumers', { topic }, REFRESH_MS)}>
+    <WhenLoaded query={useQuery('listConsumers', { topic }, REFRESH_MS)}>
       {({ consumers, notes }) => (
         <>
           {notes.map((note) => (
@@ -29,10 +29,10 @@ export function Consumers({ topic }: { topic: string }): VNode {
               row.members === 0 ? { ...row, state: 'no members' } : row,
             )}
             empty={
-              <Empty title="No consumers to show">
+              <EmptyState title="No consumers to show">
                 Groups, queues, stream applications and pipelines appear here. Readers without a
                 group do not.
-              </Empty>
+              </EmptyState>
             }
             columns={(column) => [
               column.text(
@@ -45,7 +45,9 @@ export function Consumers({ topic }: { topic: string }): VNode {
                 ),
               ),
               column.text('Kind', (row) => row.kind),
-              column.text('State', stateOf, (row) => <State name={stateOf(row)} />),
+              column.text('State', groupStatusLabel, (row) => (
+                <StateBadge name={groupStatusLabel(row)} />
+              )),
               column.figure('Members', (row) => row.members),
               LAG_COLUMN,
               LAG_TIME_COLUMN,
@@ -53,6 +55,6 @@ export function Consumers({ topic }: { topic: string }): VNode {
           />
         </>
       )}
-    </Loaded>
+    </WhenLoaded>
   );
 }

@@ -1,11 +1,11 @@
 import type { Right } from '@relevo/base/rights';
 import type { Input, Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
-import { call } from '../../api/call.ts';
-import { describeRight, onGroup, onTopic, useMay } from '../../api/rights.ts';
-import { Action, Dialog, PreviewDialog } from '../../components/dialog.tsx';
+import { callApi } from '../../api/call.ts';
+import { describeRight, groupRight, topicRight, useHasRight } from '../../api/rights.ts';
+import { DialogButton, Dialog, PreviewDialog } from '../../components/dialog.tsx';
 import { Field, optionalNumber } from '../../components/fields.tsx';
-import { Empty, Notice } from '../../components/states.tsx';
+import { EmptyState, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { plural, sum } from '../../lib/format.ts';
 
@@ -44,23 +44,23 @@ export function DeadLetterActions({
   suffix = '',
   ...chosen
 }: ActionsProps): VNode {
-  const read = onGroup('read', redriveId);
+  const read = groupRight('read', redriveId);
   const write: Right = { action: 'write', type: 'transactionalId', name: redriveId };
   const obstacle =
-    [useMay(read).data, useMay(write).data].includes(false) &&
+    [useHasRight(read).data, useHasRight(write).data].includes(false) &&
     `You need ${describeRight(read)} and ${describeRight(write)}.`;
   return (
     <>
-      <Action
+      <DialogButton
         label={`Retry${suffix}`}
-        rights={origins.map((origin) => onTopic('write', origin))}
+        rights={origins.map((origin) => topicRight('write', origin))}
         obstacle={obstacle}
       >
         <Confirmation verb="Retry" {...withTargets(chosen, origins)} />
-      </Action>
-      <Action label={`Discard${suffix}`} kind="danger" rights={[read]} obstacle={obstacle}>
+      </DialogButton>
+      <DialogButton label={`Discard${suffix}`} kind="danger" rights={[read]} obstacle={obstacle}>
         <Confirmation verb="Discard" {...chosen} />
-      </Action>
+      </DialogButton>
     </>
   );
 }
@@ -94,7 +94,7 @@ function Confirmation({ verb, selection, what }: Chosen & { verb: keyof typeof V
       <Dialog
         title={`${verb} a dead letter`}
         verb={verb}
-        run={async () => done(await call(route, { ...selection, execute: true }))}
+        run={async () => done(await callApi(route, { ...selection, execute: true }))}
       >
         {text}
       </Dialog>
@@ -103,14 +103,14 @@ function Confirmation({ verb, selection, what }: Chosen & { verb: keyof typeof V
     <PreviewDialog<Outcome>
       title={`${verb} dead letters`}
       verb={verb}
-      preview={(fields) => call(route, { ...selection, limit: optionalNumber(fields('limit')) })}
+      preview={(fields) => callApi(route, { ...selection, limit: optionalNumber(fields('limit')) })}
       show={({ topics, withheld, isComplete }) => (
         <>
           <Table
             id="preview"
             label="Preview"
             rows={topics}
-            empty={<Empty title="None were found" />}
+            empty={<EmptyState title="None were found" />}
             columns={(column) => [
               column.text('Original topic', (row) => row.topic),
               column.figure('Dead letters', (row) => row.count),
@@ -122,7 +122,7 @@ function Confirmation({ verb, selection, what }: Chosen & { verb: keyof typeof V
       )}
       execute={async ({ ends, isComplete }, fields) => {
         const limit = optionalNumber(fields('limit'));
-        const outcome = await call(route, {
+        const outcome = await callApi(route, {
           ...selection,
           limit,
           ends: ends?.slice(),

@@ -1,11 +1,11 @@
 import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
-import { refresh, useQuery } from '../../api/use-query.ts';
+import { refreshQueries, useQuery } from '../../api/use-query.ts';
 import { Field, Select, useSubmit } from '../../components/fields.tsx';
 import { Card } from '../../components/layout.tsx';
-import { Empty, Loaded, Notice } from '../../components/states.tsx';
+import { EmptyState, WhenLoaded, Notice } from '../../components/states.tsx';
 import { PAGE_ROWS, Table } from '../../components/table.tsx';
-import { count, plural, time } from '../../lib/format.ts';
+import { formatCount, plural, formatTime } from '../../lib/format.ts';
 import { recordPath, setParams, useParams } from '../../lib/router.ts';
 import { dataColumns } from '../queues/jobs.tsx';
 import { DeadLetterActions } from './dead-letter-actions.tsx';
@@ -47,7 +47,10 @@ export function DeadLetters({ topic, group }: { topic: string; group?: string })
             name="group"
             value={owner.group}
             onChange={(name) => choose({ group: name })}
-            options={groups.map((one) => [one.group, `${nameOf(one.group)} (${count(one.count)})`])}
+            options={groups.map((one) => [
+              one.group,
+              `${nameOf(one.group)} (${formatCount(one.count)})`,
+            ])}
           />
         )}
         <Field
@@ -57,11 +60,11 @@ export function DeadLetters({ topic, group }: { topic: string; group?: string })
           defaultValue={param('contains')}
         />
         <button>Filter</button>
-        <button type="button" onClick={refresh}>
+        <button type="button" onClick={refreshQueries}>
           Refresh
         </button>
       </form>
-      <Loaded query={query}>
+      <WhenLoaded query={query}>
         {({ notes, isComplete }) => (
           <>
             {notes.map((note) => (
@@ -73,7 +76,7 @@ export function DeadLetters({ topic, group }: { topic: string; group?: string })
                 <Letters {...scope} />
               </>
             ) : (
-              <Empty
+              <EmptyState
                 title={
                   isComplete && !errorContains
                     ? 'No dead letters wait here'
@@ -82,11 +85,11 @@ export function DeadLetters({ topic, group }: { topic: string; group?: string })
               >
                 Records that a queue or a consumer gives up on and puts into {topic} appear here,
                 until they are retried or discarded.
-              </Empty>
+              </EmptyState>
             )}
           </>
         )}
-      </Loaded>
+      </WhenLoaded>
     </>
   );
 }
@@ -120,8 +123,8 @@ function Errors(
           column.prose('Error', (row) => row.error),
           column.figure('Count', (row) => row.count),
           column.link('Topic', (row) => row.topic),
-          column.figure('First', (row) => row.firstMs, time),
-          column.figure('Last', (row) => row.lastMs, time),
+          column.figure('First', (row) => row.firstMs, formatTime),
+          column.figure('Last', (row) => row.lastMs, formatTime),
           column.buttons((row) => (
             <>
               {!errorId && <button onClick={() => choose({ error: row.errorId })}>Show</button>}
@@ -156,13 +159,13 @@ function Letters({ topic, group, redriveId, errorContains, errorId }: Scope): VN
   );
   return (
     <Card title={errorId ? 'Jobs with this error' : 'Failed jobs'} actions={paging}>
-      <Loaded query={query}>
+      <WhenLoaded query={query}>
         {({ letters }) => (
           <Table
             id="letters"
             label="Dead letters"
             rows={letters}
-            empty={<Empty title="None on this page" />}
+            empty={<EmptyState title="None on this page" />}
             columns={(column) => [
               {
                 title: 'Record',
@@ -177,7 +180,7 @@ function Letters({ topic, group, redriveId, errorContains, errorId }: Scope): VN
                 error.length > ERROR_LENGTH_MAX ? `${error.slice(0, ERROR_LENGTH_MAX)}…` : error,
               ),
               column.figure('Attempts', (row) => row.attempts || undefined),
-              column.figure('Failed', (row) => row.timestamp, time),
+              column.figure('Failed', (row) => row.timestamp, formatTime),
               column.buttons(({ partition, offset, origin }) => (
                 <DeadLetterActions
                   selection={{ topic, group, letters: [{ partition, offset }] }}
@@ -189,7 +192,7 @@ function Letters({ topic, group, redriveId, errorContains, errorId }: Scope): VN
             ]}
           />
         )}
-      </Loaded>
+      </WhenLoaded>
     </Card>
   );
 }

@@ -1,12 +1,12 @@
 import type { VNode } from 'preact';
-import { call } from '../../api/call.ts';
-import { onTopic } from '../../api/rights.ts';
+import { callApi } from '../../api/call.ts';
+import { topicRight } from '../../api/rights.ts';
 import { useQuery } from '../../api/use-query.ts';
-import { Action, Dialog } from '../../components/dialog.tsx';
-import { Field, type Fields } from '../../components/fields.tsx';
+import { DialogButton, Dialog } from '../../components/dialog.tsx';
+import { Field, type FormFields } from '../../components/fields.tsx';
 import { Card } from '../../components/layout.tsx';
 import { Table } from '../../components/table.tsx';
-import { time } from '../../lib/format.ts';
+import { formatTime } from '../../lib/format.ts';
 import { navigate, pathTo } from '../../lib/router.ts';
 
 export function DeletedTopics(): VNode | null {
@@ -21,12 +21,12 @@ export function DeletedTopics(): VNode | null {
         columns={(column) => [
           column.text('Name', (row) => row.topic),
           column.figure('Partitions', (row) => row.partitions),
-          column.figure('Deleted', (row) => row.deletedMs, time),
-          column.figure('Kept until', (row) => row.expiresMs, time),
+          column.figure('Deleted', (row) => row.deletedMs, formatTime),
+          column.figure('Kept until', (row) => row.expiresMs, formatTime),
           column.buttons(({ topic, topicId }) => (
-            <Action key={topicId} label="Restore" rights={[onTopic('read', topic)]}>
+            <DialogButton key={topicId} label="Restore" rights={[topicRight('read', topic)]}>
               <RestoreTopic topic={topic} topicId={topicId} />
-            </Action>
+            </DialogButton>
           )),
         ]}
       />
@@ -35,8 +35,8 @@ export function DeletedTopics(): VNode | null {
 }
 
 function RestoreTopic({ topic, topicId }: { topic: string; topicId: string }): VNode {
-  const run = async (fields: Fields): Promise<string> => {
-    const restored = await call('restoreTopic', { topic, topicId, as: fields('name') || topic });
+  const run = async (fields: FormFields): Promise<string> => {
+    const restored = await callApi('restoreTopic', { topic, topicId, as: fields('name') || topic });
     navigate(pathTo('topics', restored.topic));
     return `Restored ${restored.topic}.`;
   };

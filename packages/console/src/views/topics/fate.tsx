@@ -1,10 +1,10 @@
 import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
-import { refresh, useQuery } from '../../api/use-query.ts';
+import { refreshQueries, useQuery } from '../../api/use-query.ts';
 import { Field, useSubmit } from '../../components/fields.tsx';
-import { Badge, Card, Page, State } from '../../components/layout.tsx';
+import { Badge, Card, Page, StateBadge } from '../../components/layout.tsx';
 import { RecordDetail } from '../../components/record-detail.tsx';
-import { Loaded, Notice } from '../../components/states.tsx';
+import { WhenLoaded, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
 import { jobColumns } from '../queues/jobs.tsx';
 import { pathTo, recordPath, setParams, useParams } from '../../lib/router.ts';
@@ -19,7 +19,7 @@ const TRANSACTIONS = {
 };
 
 /** The page that traces one record: it shows the record, and what its consumers have done with it. */
-export function Fate(at: { topic: string; partition: number; offset: number }): VNode {
+export function RecordTrace(at: { topic: string; partition: number; offset: number }): VNode {
   const deadLetterTopic = useParams()('dead-letters');
   const query = useQuery(
     'traceRecord',
@@ -39,9 +39,9 @@ export function Fate(at: { topic: string; partition: number; offset: number }): 
         ['Topics', '/topics'],
         [at.topic, pathTo('topics', at.topic)],
       ]}
-      actions={<button onClick={refresh}>Refresh</button>}
+      actions={<button onClick={refreshQueries}>Refresh</button>}
     >
-      <Loaded query={query}>
+      <WhenLoaded query={query}>
         {(trace) => (
           <>
             {trace.notes.map((note) => (
@@ -69,7 +69,7 @@ export function Fate(at: { topic: string; partition: number; offset: number }): 
             <AsDeadLetter {...trace} />
           </>
         )}
-      </Loaded>
+      </WhenLoaded>
       <form class="toolbar" onSubmit={onSubmit}>
         <Field
           label="Dead-letter topic of a consumer"
@@ -84,7 +84,7 @@ export function Fate(at: { topic: string; partition: number; offset: number }): 
 
 function Transaction({ transaction }: Trace): VNode {
   return (
-    <Card title="Transaction" actions={transaction && <State name={transaction.state} />}>
+    <Card title="Transaction" actions={transaction && <StateBadge name={transaction.state} />}>
       <p class="strip muted">
         {transaction
           ? `Written by ${transaction.transactionalId ?? `producer ${transaction.producerId}`}. ${TRANSACTIONS[transaction.state]}`

@@ -2,17 +2,17 @@ import type { ApiRecord, Input } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { asError } from '../../api/call.ts';
-import { follow } from '../../api/follow.ts';
+import { followTopic } from '../../api/follow.ts';
 import { useQuery } from '../../api/use-query.ts';
 import { newestFirst, RecordList } from '../../components/record-list.tsx';
-import { Empty, Notice } from '../../components/states.tsx';
-import { Skipped } from './record-tools.tsx';
+import { EmptyState, Notice } from '../../components/states.tsx';
+import { SkippedRecordsNotice } from './record-tools.tsx';
 
 const KEPT_MAX = 200;
 /** New records are rendered in batches at this interval, so that a busy topic cannot freeze the page. */
 const RENDER_EVERY_MS = 250;
 
-export function Live({ input }: { input: Input<'followRecords'> }): VNode {
+export function LiveRecords({ input }: { input: Input<'followRecords'> }): VNode {
   const [records, setRecords] = useState<readonly ApiRecord[]>([]);
   const [frozen, setFrozen] = useState<readonly ApiRecord[] | undefined>(undefined);
   const [isConnected, onConnected] = useState(false);
@@ -30,7 +30,7 @@ export function Live({ input }: { input: Input<'followRecords'> }): VNode {
       const fresh = arrived.splice(0).map((json) => JSON.parse(json) as ApiRecord);
       if (fresh.length > 0) setRecords((old) => [...newestFirst(fresh), ...old].slice(0, KEPT_MAX));
     }, RENDER_EVERY_MS);
-    follow(input, { signal: stop.signal, onRecord, onConnected }).catch((thrown) =>
+    followTopic(input, { signal: stop.signal, onRecord, onConnected }).catch((thrown) =>
       setError(asError(thrown).message),
     );
     return () => {
@@ -53,9 +53,11 @@ export function Live({ input }: { input: Input<'followRecords'> }): VNode {
           </button>
         </div>
       </div>
-      <Skipped title="Not listed" parts={end.data?.skipped} />
+      <SkippedRecordsNotice title="Not listed" parts={end.data?.skipped} />
       {records.length === 0 ? (
-        <Empty title="Waiting for records">They appear as soon as they are written.</Empty>
+        <EmptyState title="Waiting for records">
+          They appear as soon as they are written.
+        </EmptyState>
       ) : (
         <RecordList records={frozen ?? records} />
       )}

@@ -1,14 +1,14 @@
 import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
-import { call } from '../../api/call.ts';
-import { onCluster, onTopic } from '../../api/rights.ts';
-import { Action, Dialog, type Outcome } from '../../components/dialog.tsx';
-import { Field, NUMBERS_PATTERN, numbersOf, type Fields } from '../../components/fields.tsx';
+import { callApi } from '../../api/call.ts';
+import { clusterRight, topicRight } from '../../api/rights.ts';
+import { DialogButton, Dialog, type DialogOutcome } from '../../components/dialog.tsx';
+import { Field, NUMBERS_PATTERN, parseNumbers, type FormFields } from '../../components/fields.tsx';
 import { Table } from '../../components/table.tsx';
-import { bytes } from '../../lib/format.ts';
-import { describeReplica, roleOf, type Placement } from '../../lib/replicas.ts';
+import { formatBytes } from '../../lib/format.ts';
+import { describeReplica, replicaRoleOf, type PartitionPlacement } from '../../lib/replicas.ts';
 import { pathTo } from '../../lib/router.ts';
-import { SpeedField, speedOf } from '../operations/moves.tsx';
+import { ThrottleField, throttleBytesOf } from '../operations/moves.tsx';
 
 export function Partitions({
   topic,
@@ -20,9 +20,9 @@ export function Partitions({
       rows={partitions}
       tools={
         <div class="actions">
-          <Action label="Add partitions" rights={[onTopic('alter', topic)]}>
+          <DialogButton label="Add partitions" rights={[topicRight('alter', topic)]}>
             <AddPartitions topic={topic} now={partitions.length} />
-          </Action>
+          </DialogButton>
         </div>
       }
       columns={(column) => [
@@ -37,18 +37,18 @@ export function Partitions({
           title: 'Replicas',
           cell: (row) =>
             row.replicas.map((broker) => (
-              <span class={`key square replica ${roleOf(row, broker)}`}>
+              <span class={`key square replica ${replicaRoleOf(row, broker)}`}>
                 <b>Broker {broker}</b> {describeReplica(row, broker)}
               </span>
             )),
         },
         column.figure('Start offset', (row) => row.startOffset),
         column.figure('End offset', (row) => row.endOffset),
-        column.figure('Size', (row) => row.sizeBytes, bytes),
+        column.figure('Size', (row) => row.sizeBytes, formatBytes),
         column.buttons((row) => (
-          <Action label="Move" rights={[onCluster('alter')]}>
+          <DialogButton label="Move" rights={[clusterRight('alter')]}>
             <MovePartition topic={topic} {...row} />
-          </Action>
+          </DialogButton>
         )),
       ]}
     />
@@ -56,8 +56,8 @@ export function Partitions({
 }
 
 function AddPartitions({ topic, now }: { topic: string; now: number }): VNode {
-  const run = async (fields: Fields): Promise<Outcome> => {
-    const { partitions, warnings } = await call('addPartitions', {
+  const run = async (fields: FormFields): Promise<DialogOutcome> => {
+    const { partitions, warnings } = await callApi('addPartitions', {
       topic,
       partitions: Number(fields('total')),
     });
@@ -81,15 +81,19 @@ function AddPartitions({ topic, now }: { topic: string; now: number }): VNode {
   );
 }
 
-function MovePartition({ topic, partition, replicas }: Placement & { topic: string }): VNode {
-  const run = async (fields: Fields): Promise<string> => {
-    if (numbersOf(fields('replicas')).join() === replicas.join())
+function MovePartition({
+  topic,
+  partition,
+  replicas,
+}: PartitionPlacement & { topic: string }): VNode {
+  const run = async (fields: FormFields): Promise<string> => {
+    if (parseNumbers(fields('replicas')).join() === replicas.join())
       throw new Error('It is on these brokers already. Change the list.');
-    await call('movePartition', {
+    await callApi('movePartition', {
       topic,
       partition,
-      replicas: numbersOf(fields('replicas')),
-      bytesPerSecond: speedOf(fields),
+      replicas: parseNumbers(fields('replicas')),
+      bytesPerSecond: throttleBytesOf(fields),
     });
     return 'The move has begun. Its progress is under Operations.';
   };
@@ -103,7 +107,7 @@ function MovePartition({ topic, partition, replicas }: Placement & { topic: stri
         hint="The preferred leader first. All other brokers delete their copy, and the balancer leaves the partition where you put it."
         required
       />
-      <SpeedField />
+      <ThrottleField />
     </Dialog>
   );
 }

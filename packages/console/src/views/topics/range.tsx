@@ -4,11 +4,11 @@ import { useState } from 'preact/hooks';
 import {
   Field,
   NUMBERS_PATTERN,
-  numbersOf,
+  parseNumbers,
   Select,
-  type Fields,
+  type FormFields,
 } from '../../components/fields.tsx';
-import { exactTime } from '../../lib/format.ts';
+import { formatExactTime } from '../../lib/format.ts';
 import { useParams } from '../../lib/router.ts';
 
 /** The form fields that select a range of records. `usual` is the label of the default start. */
@@ -41,7 +41,7 @@ export function RangeFields({ usual }: { usual: 'Newest' | 'Oldest' }): VNode {
           label="Local time"
           name="time"
           type="datetime-local"
-          defaultValue={given === kind ? exactTime(Date.parse(from)).slice(0, 16) : ''}
+          defaultValue={given === kind ? formatExactTime(Date.parse(from)).slice(0, 16) : ''}
           required
         />
       )}
@@ -49,7 +49,7 @@ export function RangeFields({ usual }: { usual: 'Newest' | 'Oldest' }): VNode {
         label="End time"
         name="until"
         type="datetime-local"
-        defaultValue={param('until') && exactTime(Date.parse(param('until'))).slice(0, 16)}
+        defaultValue={param('until') && formatExactTime(Date.parse(param('until'))).slice(0, 16)}
       />
       <Field
         label="Partitions"
@@ -62,20 +62,20 @@ export function RangeFields({ usual }: { usual: 'Newest' | 'Oldest' }): VNode {
   );
 }
 
-export const rangeParams = (fields: Fields): Record<string, string> => ({
+export const rangeParams = (fields: FormFields): Record<string, string> => ({
   from: fields('time')
     ? new Date(fields('time')).toISOString()
     : fields('offset') || fields('start'),
   until: fields('until') && new Date(fields('until')).toISOString(),
-  partitions: numbersOf(fields('partitions')).join(','),
+  partitions: parseNumbers(fields('partitions')).join(','),
 });
 
 export const rangeOf = (
-  param: Fields,
+  param: FormFields,
 ): { from: string | undefined; until: string | undefined; partitions: number[] | undefined } => ({
   from: param('from') || undefined,
   until: param('until') || undefined,
-  partitions: param('partitions') ? numbersOf(param('partitions')) : undefined,
+  partitions: param('partitions') ? parseNumbers(param('partitions')) : undefined,
 });
 
 function kindOf(from: string): string {

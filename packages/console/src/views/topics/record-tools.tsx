@@ -12,7 +12,7 @@ type Parts = Output<'searchRecords'>['skipped'];
 /** Whether skipped records deserve a warning. Aborted ones do not, as no read_committed consumer gets them. */
 export const hasGaps = (parts: Parts): boolean => parts.some(({ reason }) => reason !== 'aborted');
 
-export function Skipped({
+export function SkippedRecordsNotice({
   title,
   parts = [],
 }: {
@@ -49,7 +49,7 @@ export function KeyFormat(): VNode {
   );
 }
 
-export function Export({ records }: { records: readonly ApiRecord[] }): VNode {
+export function ExportRecords({ records }: { records: readonly ApiRecord[] }): VNode {
   const keyFormat = useParams()('keys');
   const button = (format: string, content: () => string): VNode => (
     <button

@@ -1,17 +1,17 @@
 import type { VNode } from 'preact';
-import { onTopic } from '../../api/rights.ts';
+import { topicRight } from '../../api/rights.ts';
 import { useQuery } from '../../api/use-query.ts';
 import { Card, Stats } from '../../components/layout.tsx';
-import { Empty, Loaded, MissingBrokers, Needs } from '../../components/states.tsx';
+import { EmptyState, WhenLoaded, MissingBrokers, RequireRight } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { time } from '../../lib/format.ts';
+import { formatTime } from '../../lib/format.ts';
 import { pathTo } from '../../lib/router.ts';
 import { SubjectTable } from '../registry/subjects.tsx';
 
 export function TopicSchemas({ topic }: { topic: string }): VNode {
   const settings = `${pathTo('topics', topic, 'settings')}?q=schema`;
   return (
-    <Loaded query={useQuery('describeTopicSchemas', { topic })}>
+    <WhenLoaded query={useQuery('describeTopicSchemas', { topic })}>
       {({ subjects, validation }) => (
         <>
           <SubjectTable id="subjects" rows={subjects} />
@@ -22,19 +22,19 @@ export function TopicSchemas({ topic }: { topic: string }): VNode {
             title="Producers of invalid records"
             actions={<a href={settings}>Change the checks</a>}
           >
-            <Needs right={onTopic('read', topic)}>
+            <RequireRight right={topicRight('read', topic)}>
               <Violations topic={topic} />
-            </Needs>
+            </RequireRight>
           </Card>
         </>
       )}
-    </Loaded>
+    </WhenLoaded>
   );
 }
 
 function Violations({ topic }: { topic: string }): VNode {
   return (
-    <Loaded query={useQuery('listViolations', { topic })}>
+    <WhenLoaded query={useQuery('listViolations', { topic })}>
       {({ violations, missingBrokers }) => (
         <>
           <MissingBrokers ids={missingBrokers} />
@@ -43,7 +43,9 @@ function Violations({ topic }: { topic: string }): VNode {
             label="Producers"
             rows={violations}
             empty={
-              <Empty title="None">While a check is on, each broker counts from its start.</Empty>
+              <EmptyState title="None">
+                While a check is on, each broker counts from its start.
+              </EmptyState>
             }
             columns={(column) => [
               column.text('Client', (row) => row.clientId || undefined),
@@ -51,12 +53,12 @@ function Violations({ topic }: { topic: string }): VNode {
               column.text('Host', (row) => row.host),
               column.text('Protocol', (row) => row.protocol),
               column.figure('Records', (row) => row.records),
-              column.figure('Last', (row) => row.lastMs, time),
+              column.figure('Last', (row) => row.lastMs, formatTime),
               column.prose('Last error', (row) => row.lastMessage),
             ]}
           />
         </>
       )}
-    </Loaded>
+    </WhenLoaded>
   );
 }

@@ -1,13 +1,13 @@
 import type { Input, Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useLayoutEffect, useState } from 'preact/hooks';
-import { asError, call } from '../../api/call.ts';
+import { asError, callApi } from '../../api/call.ts';
 import { Badge } from '../../components/layout.tsx';
 import { RecordList } from '../../components/record-list.tsx';
-import { Empty, Notice } from '../../components/states.tsx';
+import { EmptyState, Notice } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { bytes, plural, sum } from '../../lib/format.ts';
-import { Export, hasGaps, Skipped } from './record-tools.tsx';
+import { formatBytes, plural, sum } from '../../lib/format.ts';
+import { ExportRecords, hasGaps, SkippedRecordsNotice } from './record-tools.tsx';
 
 type Found = Output<'searchRecords'>;
 
@@ -44,10 +44,10 @@ export function SearchResults({ input }: { input: Input<'searchRecords'> }): VNo
           </b>
           <progress aria-label="Covered" value={share} />
           <small>
-            {Math.floor(share * 100)}% covered · {bytes(scannedBytes)} read
+            {Math.floor(share * 100)}% covered · {formatBytes(scannedBytes)} read
           </small>
           <div class="actions">
-            <Export records={records} />
+            <ExportRecords records={records} />
             {isComplete ? (
               <Badge tone={isPartial ? 'warning' : 'good'}>
                 {isPartial ? 'ended with gaps' : 'complete'}
@@ -59,7 +59,7 @@ export function SearchResults({ input }: { input: Input<'searchRecords'> }): VNo
             )}
           </div>
         </div>
-        <Skipped title="Not searched" parts={skipped} />
+        <SkippedRecordsNotice title="Not searched" parts={skipped} />
         <details class="coverage">
           <summary>Covered offsets</summary>
           <Table
@@ -77,13 +77,13 @@ export function SearchResults({ input }: { input: Input<'searchRecords'> }): VNo
         </details>
         {records.length > 0 && <RecordList records={records} />}
         {records.length === 0 && isComplete && (
-          <Empty
+          <EmptyState
             title={
               isPartial ? 'No match among the records that could be checked' : 'No record matches'
             }
           >
             Loosen a filter, or start earlier.
-          </Empty>
+          </EmptyState>
         )}
       </div>
     </>
@@ -126,7 +126,7 @@ function useSearch(input: Input<'searchRecords'>): Progress {
         limit > 0 && requests < STEP_REQUESTS;
         requests++
       ) {
-        const next = await call(
+        const next = await callApi(
           'searchRecords',
           { ...input, limit, cursor: all?.cursor },
           { signal: stop.signal },

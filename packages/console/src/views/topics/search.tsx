@@ -1,8 +1,8 @@
 import type { Input } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
-import { Check, Field, Toggle, useSubmit } from '../../components/fields.tsx';
-import { Empty } from '../../components/states.tsx';
+import { Checkbox, Field, Toggle, useSubmit } from '../../components/fields.tsx';
+import { EmptyState } from '../../components/states.tsx';
 import { setParams, useParams } from '../../lib/router.ts';
 import { RangeFields, rangeOf, rangeParams } from './range.tsx';
 import { KeyFormat } from './record-tools.tsx';
@@ -86,7 +86,7 @@ export function Search({ topic }: { topic: string }): VNode {
           <RangeFields key={JSON.stringify(rangeOf(param))} usual="Oldest" />
           <KeyFormat />
           <Toggle label="Do not decode" param="stored" />
-          <Check label="Match case" name="case" defaultChecked={param('case') !== ''} />
+          <Checkbox label="Match case" name="case" defaultChecked={param('case') !== ''} />
           <div class="actions">
             <button class="primary">Search</button>
           </div>
@@ -95,10 +95,10 @@ export function Search({ topic }: { topic: string }): VNode {
       {[...FILTERS, 'from', 'until'].some(param) ? (
         <SearchResults key={JSON.stringify([input, round])} input={input} />
       ) : (
-        <Empty title="Fill in at least one filter">
+        <EmptyState title="Fill in at least one filter">
           A record must pass all of them. The brokers search, and say which offsets they have
           covered.
-        </Empty>
+        </EmptyState>
       )}
     </>
   );

@@ -1,16 +1,16 @@
 import type { Output } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
-import { call } from '../../api/call.ts';
-import { onCluster, onTopic } from '../../api/rights.ts';
+import { callApi } from '../../api/call.ts';
+import { clusterRight, topicRight } from '../../api/rights.ts';
 import { useQuery } from '../../api/use-query.ts';
-import { Action, Dialog } from '../../components/dialog.tsx';
+import { DialogButton, Dialog } from '../../components/dialog.tsx';
 import { Page, Stats, Tabs } from '../../components/layout.tsx';
 import { SettingsTable } from '../../components/settings-table.tsx';
-import { Loaded, Needs, Notice } from '../../components/states.tsx';
-import { count } from '../../lib/format.ts';
-import { factorOf } from '../../lib/replicas.ts';
+import { WhenLoaded, RequireRight, Notice } from '../../components/states.tsx';
+import { formatCount } from '../../lib/format.ts';
+import { replicationFactorOf } from '../../lib/replicas.ts';
 import { navigate, pathTo } from '../../lib/router.ts';
-import { Browse } from './browse.tsx';
+import { BrowseRecords } from './browse.tsx';
 import { Consumers } from './consumers.tsx';
 import { DeadLetters } from './dead-letters.tsx';
 import { Partitions } from './partitions.tsx';
@@ -25,39 +25,39 @@ export function Topic({ name, tab }: { name: string; tab: string | undefined }):
   const obstacle = internal && 'The brokers manage this topic.';
   const readOnly =
     mirror !== undefined && `This topic is read-only while mirror "${mirror}" copies it.`;
-  const read = onTopic('read', name);
+  const read = topicRight('read', name);
   const actions = (
     <>
-      <Action
+      <DialogButton
         label="Empty"
         kind="danger"
-        rights={[onTopic('delete', name)]}
+        rights={[topicRight('delete', name)]}
         obstacle={obstacle || readOnly}
       >
         <EmptyTopic topic={name} />
-      </Action>
-      <Action
+      </DialogButton>
+      <DialogButton
         label="Delete"
         kind="danger"
-        rights={[onTopic('delete', name), onCluster('delete')]}
+        rights={[topicRight('delete', name), clusterRight('delete')]}
         obstacle={obstacle}
       >
         <DeleteTopic topic={name} />
-      </Action>
-      <Action
+      </DialogButton>
+      <DialogButton
         label="Write a record"
         kind="primary"
-        rights={[onTopic('write', name)]}
+        rights={[topicRight('write', name)]}
         obstacle={obstacle || readOnly}
       >
         <WriteRecord topic={name} />
-      </Action>
+      </DialogButton>
     </>
   );
   const health = (
     <TopicHealth
       offline={partitions.filter(({ leader }) => leader < 0).length}
-      underReplicated={partitions.filter((one) => one.isr.length < factorOf(one)).length}
+      underReplicated={partitions.filter((one) => one.isr.length < replicationFactorOf(one)).length}
     />
   );
   return (
@@ -68,7 +68,7 @@ export function Topic({ name, tab }: { name: string; tab: string | undefined }):
       status={query.data && health}
       actions={query.data && actions}
     >
-      <Loaded query={query}>
+      <WhenLoaded query={query}>
         {(topic) => (
           <>
             {readOnly && (
@@ -82,22 +82,22 @@ export function Topic({ name, tab }: { name: string; tab: string | undefined }):
               current={tab}
               tabs={{
                 Records: (
-                  <Needs right={read}>
-                    <Browse topic={name} partitions={partitions.length} />
-                  </Needs>
+                  <RequireRight right={read}>
+                    <BrowseRecords topic={name} partitions={partitions.length} />
+                  </RequireRight>
                 ),
                 Search: (
-                  <Needs right={read}>
+                  <RequireRight right={read}>
                     <Search topic={name} />
-                  </Needs>
+                  </RequireRight>
                 ),
                 Schemas: <TopicSchemas topic={name} />,
                 Partitions: <Partitions topic={name} partitions={partitions} />,
                 Consumers: <Consumers topic={name} />,
                 'Dead letters': (
-                  <Needs right={read}>
+                  <RequireRight right={read}>
                     <DeadLetters topic={name} />
-                  </Needs>
+                  </RequireRight>
                 ),
                 Settings: (
                   <SettingsTable
@@ -105,15 +105,15 @@ export function Topic({ name, tab }: { name: string; tab: string | undefined }):
                       ...one,
                       note: one.note || (one.meaning ?? ''),
                     }))}
-                    right={onTopic('alterConfigs', name)}
-                    alter={(changes) => call('alterTopicSettings', { topic: name, ...changes })}
+                    right={topicRight('alterConfigs', name)}
+                    alter={(changes) => callApi('alterTopicSettings', { topic: name, ...changes })}
                   />
                 ),
               }}
             />
           </>
         )}
-      </Loaded>
+      </WhenLoaded>
     </Page>
   );
 }
@@ -124,8 +124,8 @@ function Figures({ partitions, ...totals }: Output<'describeTopic'>): VNode {
       of={{
         Records: recordsText(totals),
         Size: sizeText(totals),
-        Partitions: count(partitions.length),
-        Replicas: count(partitions[0] && factorOf(partitions[0])),
+        Partitions: formatCount(partitions.length),
+        Replicas: formatCount(partitions[0] && replicationFactorOf(partitions[0])),
       }}
     />
   );
@@ -133,7 +133,7 @@ function Figures({ partitions, ...totals }: Output<'describeTopic'>): VNode {
 
 function EmptyTopic({ topic }: { topic: string }): VNode {
   const run = async (): Promise<string> => {
-    await call('emptyTopic', { topic });
+    await callApi('emptyTopic', { topic });
     navigate(pathTo('topics', topic));
     return `Emptied ${topic}.`;
   };
@@ -149,7 +149,7 @@ function EmptyTopic({ topic }: { topic: string }): VNode {
 
 function DeleteTopic({ topic }: { topic: string }): VNode {
   const run = async (): Promise<string> => {
-    await call('deleteTopic', { topic });
+    await callApi('deleteTopic', { topic });
     navigate('/topics');
     return `Deleted ${topic}.`;
   };

@@ -1,14 +1,20 @@
 import type { TopicTotals } from '@relevo/http-api/routes/topics';
 import type { VNode } from 'preact';
-import { call } from '../../api/call.ts';
-import { describeRight, onCluster, onTopic } from '../../api/rights.ts';
+import { callApi } from '../../api/call.ts';
+import { describeRight, clusterRight, topicRight } from '../../api/rights.ts';
 import { useQuery } from '../../api/use-query.ts';
-import { Action, Dialog, type Outcome } from '../../components/dialog.tsx';
-import { Field, optionalNumber, pairsOf, Toggle, type Fields } from '../../components/fields.tsx';
+import { DialogButton, Dialog, type DialogOutcome } from '../../components/dialog.tsx';
+import {
+  Field,
+  optionalNumber,
+  parseNameValuePairs,
+  Toggle,
+  type FormFields,
+} from '../../components/fields.tsx';
 import { Badge, Page } from '../../components/layout.tsx';
-import { Empty, Loaded } from '../../components/states.tsx';
+import { EmptyState, WhenLoaded } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { bytes, count, UNKNOWN } from '../../lib/format.ts';
+import { formatBytes, formatCount, UNKNOWN } from '../../lib/format.ts';
 import { navigate, pathTo, useParams } from '../../lib/router.ts';
 import { apiValue, withUnit } from '../../lib/setting-values.ts';
 import { DeletedTopics } from './deleted-topics.tsx';
@@ -18,22 +24,22 @@ export function Topics(): VNode {
   const showsInternal = useParams()('internal') !== '';
   // The right to create a topic can depend on its name, so the dialog checks it.
   const create = (
-    <Action label="Create topic" kind="primary" rights={[]}>
+    <DialogButton label="Create topic" kind="primary" rights={[]}>
       <CreateTopic />
-    </Action>
+    </DialogButton>
   );
   return (
     <Page title="Topics" actions={create}>
-      <Loaded query={query}>
+      <WhenLoaded query={query}>
         {({ topics }) => (
           <Table
             label="Topics"
             rows={topics.filter(({ internal }) => showsInternal || !internal)}
             tools={<Toggle label="Internal topics" param="internal" />}
             empty={
-              <Empty title="No topics to show">
+              <EmptyState title="No topics to show">
                 A topic is a log of records. Choose "Create topic" to make one.
-              </Empty>
+              </EmptyState>
             }
             columns={(column) => [
               column.link('Topic', (row) => row.name),
@@ -49,17 +55,17 @@ export function Topics(): VNode {
             ]}
           />
         )}
-      </Loaded>
+      </WhenLoaded>
       <DeletedTopics />
     </Page>
   );
 }
 
 export const recordsText = ({ records, isUpperBound, uncountedPartitions }: TopicTotals): string =>
-  uncountedPartitions > 0 ? UNKNOWN : `${isUpperBound ? 'up to ' : ''}${count(records)}`;
+  uncountedPartitions > 0 ? UNKNOWN : `${isUpperBound ? 'up to ' : ''}${formatCount(records)}`;
 
 export const sizeText = ({ sizeBytes, uncountedPartitions }: TopicTotals): string =>
-  uncountedPartitions > 0 ? UNKNOWN : bytes(sizeBytes);
+  uncountedPartitions > 0 ? UNKNOWN : formatBytes(sizeBytes);
 
 export function TopicHealth({
   offline,
@@ -68,22 +74,22 @@ export function TopicHealth({
   offline: number;
   underReplicated: number;
 }): VNode {
-  if (offline > 0) return <Badge tone="bad">{count(offline)} offline</Badge>;
+  if (offline > 0) return <Badge tone="bad">{formatCount(offline)} offline</Badge>;
   if (underReplicated > 0)
-    return <Badge tone="warning">{count(underReplicated)} under-replicated</Badge>;
+    return <Badge tone="warning">{formatCount(underReplicated)} under-replicated</Badge>;
   return <Badge tone="good">in sync</Badge>;
 }
 
 function CreateTopic(): VNode {
-  const run = async (fields: Fields): Promise<Outcome> => {
+  const run = async (fields: FormFields): Promise<DialogOutcome> => {
     const name = fields('name');
-    const settings = pairsOf(fields('settings')).map(
+    const settings = parseNameValuePairs(fields('settings')).map(
       ([setting, typed]) => [setting, apiValue(setting, typed)] as const,
     );
-    const right = onTopic('create', name);
-    const { allowed } = await call('checkRights', { rights: [right, onCluster('create')] });
+    const right = topicRight('create', name);
+    const { allowed } = await callApi('checkRights', { rights: [right, clusterRight('create')] });
     if (!allowed.includes(true)) throw new Error(`You need ${describeRight(right)}.`);
-    const { warnings } = await call('createTopic', {
+    const { warnings } = await callApi('createTopic', {
       name,
       partitions: optionalNumber(fields('partitions')),
       replicationFactor: optionalNumber(fields('replicas')),

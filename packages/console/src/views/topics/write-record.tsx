@@ -1,16 +1,16 @@
 import type { NewRecord } from '@relevo/http-api/api';
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import { call } from '../../api/call.ts';
+import { callApi } from '../../api/call.ts';
 import { useQuery } from '../../api/use-query.ts';
-import { Dialog, type Outcome } from '../../components/dialog.tsx';
+import { Dialog, type DialogOutcome } from '../../components/dialog.tsx';
 import {
-  Check,
+  Checkbox,
   Field,
   optionalNumber,
-  pairsOf,
+  parseNameValuePairs,
   Select,
-  type Fields,
+  type FormFields,
 } from '../../components/fields.tsx';
 import { plural } from '../../lib/format.ts';
 import { isJson } from '../../lib/values.ts';
@@ -23,7 +23,7 @@ export function WriteRecord({ topic }: { topic: string }): VNode {
     data?.subjects.find(({ subject }) => subject === `${topic}-${part}`),
   );
   const subjects = [keySubject, valueSubject].flatMap((one) => one?.subject ?? []);
-  const run = async (fields: Fields): Promise<Outcome> => {
+  const run = async (fields: FormFields): Promise<DialogOutcome> => {
     const kind = fields('kind');
     const encode = fields('encode') !== '';
     const key = fields('key') ? asJson(fields('key'), encode && !!keySubject) : 'null';
@@ -33,11 +33,11 @@ export function WriteRecord({ topic }: { topic: string }): VNode {
         : asJson(fields('value'), encode && kind === 'text' && !!valueSubject);
     const rest: Omit<NewRecord, 'value'> = {
       valueEncoding: kind === 'base64' ? ('base64' as const) : undefined,
-      headers: pairsOf(fields('headers')).map(([key, value]) => ({ key, value })),
+      headers: parseNameValuePairs(fields('headers')).map(([key, value]) => ({ key, value })),
       partition: optionalNumber(fields('partition')),
     };
     const body = `{"records":[{"key":${key},"value":${value},${JSON.stringify(rest).slice(1)}]}`;
-    const { receipts, warnings } = await call(
+    const { receipts, warnings } = await callApi(
       'writeRecords',
       {
         topic,
@@ -67,7 +67,7 @@ export function WriteRecord({ topic }: { topic: string }): VNode {
         <small>The topic's schemas are not known, so nothing is encoded: {error.message}</small>
       )}
       {subjects.length > 0 && (
-        <Check label={`Encode with ${subjects.join(' and ')}`} name="encode" defaultChecked />
+        <Checkbox label={`Encode with ${subjects.join(' and ')}`} name="encode" defaultChecked />
       )}
       {valueSubject?.type === 'PROTOBUF' && (
         <Field label="Message" name="message" placeholder="The first of the schema" />

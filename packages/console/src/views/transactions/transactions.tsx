@@ -1,17 +1,17 @@
 import type { VNode } from 'preact';
-import { call } from '../../api/call.ts';
+import { callApi } from '../../api/call.ts';
 import { useQuery } from '../../api/use-query.ts';
 import { Command } from '../../components/command.tsx';
-import { Action, Dialog } from '../../components/dialog.tsx';
-import { Page, State } from '../../components/layout.tsx';
-import { Empty, Loaded, MissingBrokers } from '../../components/states.tsx';
+import { DialogButton, Dialog } from '../../components/dialog.tsx';
+import { Page, StateBadge } from '../../components/layout.tsx';
+import { EmptyState, WhenLoaded, MissingBrokers } from '../../components/states.tsx';
 import { Table } from '../../components/table.tsx';
-import { duration } from '../../lib/format.ts';
+import { formatDuration } from '../../lib/format.ts';
 
 export function Transactions(): VNode {
   return (
     <Page title="Transactions">
-      <Loaded query={useQuery('listTransactions', {})}>
+      <WhenLoaded query={useQuery('listTransactions', {})}>
         {({ transactions, missingBrokers }) => (
           <>
             <MissingBrokers ids={missingBrokers} />
@@ -19,16 +19,16 @@ export function Transactions(): VNode {
               label="Open transactions"
               rows={transactions}
               empty={
-                <Empty title="No open transactions to show">
+                <EmptyState title="No open transactions to show">
                   One appears from its first record until it commits or aborts.
-                </Empty>
+                </EmptyState>
               }
               columns={(column) => [
                 column.text('Transactional id', (row) => row.transactionalId),
                 column.text(
                   'State',
                   (row) => row.state,
-                  (row) => <State name={row.state} />,
+                  (row) => <StateBadge name={row.state} />,
                 ),
                 column.text('Producer', (row) => String(row.producerId)),
                 column.prose('Partitions', (row) =>
@@ -36,17 +36,17 @@ export function Transactions(): VNode {
                     .map(({ topic, partitions }) => `${topic}: ${partitions.join(', ')}`)
                     .join('; '),
                 ),
-                column.figure('Open for', (row) => row.openMs, duration),
-                column.figure('Timeout', (row) => row.timeoutMs, duration),
+                column.figure('Open for', (row) => row.openMs, formatDuration),
+                column.figure('Timeout', (row) => row.timeoutMs, formatDuration),
                 column.buttons(({ transactionalId: name, state }) => (
-                  <Action
+                  <DialogButton
                     label="Abort"
                     kind="danger"
                     rights={[{ action: 'write', type: 'transactionalId', name }]}
                     obstacle={state !== 'Ongoing' && 'It is ending already.'}
                   >
                     <Abort transactionalId={name} />
-                  </Action>
+                  </DialogButton>
                 )),
               ]}
             />
@@ -58,14 +58,14 @@ export function Transactions(): VNode {
             </p>
           </>
         )}
-      </Loaded>
+      </WhenLoaded>
     </Page>
   );
 }
 
 function Abort({ transactionalId }: { transactionalId: string }): VNode {
   const run = async (): Promise<string> => {
-    await call('abortTransaction', { transactionalId });
+    await callApi('abortTransaction', { transactionalId });
     return `Aborted the transaction of ${transactionalId}.`;
   };
   return (

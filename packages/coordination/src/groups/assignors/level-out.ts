@@ -3,10 +3,10 @@
  * than member B, A gives one to B. If B reads none of A's topics, A gives one to some member C, and
  * C gives another to B. Each round makes the counts more equal, so the loop ends.
  */
-import type { Share } from './share.ts';
+import type { MemberShare } from './share.ts';
 
-export function levelOut(shares: readonly Share[]): void {
-  const readers = new Map<string, Share[]>();
+export function balanceShares(shares: readonly MemberShare[]): void {
+  const readers = new Map<string, MemberShare[]>();
   for (const share of shares) {
     for (const topicId of share.member.topics) {
       const others = readers.get(topicId);
@@ -41,20 +41,20 @@ export function levelOut(shares: readonly Share[]): void {
 /** One link in a chain of transfers: a member hands a partition of this topic to `to`. */
 interface Step {
   readonly topicId: string;
-  readonly to: Share;
+  readonly to: MemberShare;
 }
 
 /**
  * Moves a partition to the member `poor` from a member that has at least two more, if necessary
  * through a chain of other members. Prefers the shortest chain, then the most loaded donor.
  */
-function takeOne(poor: Share, readers: ReadonlyMap<string, readonly Share[]>): boolean {
-  const steps = new Map<Share, Step>();
+function takeOne(poor: MemberShare, readers: ReadonlyMap<string, readonly MemberShare[]>): boolean {
+  const steps = new Map<MemberShare, Step>();
   const searched = new Set<string>();
-  let frontier: Share[] = [poor];
+  let frontier: MemberShare[] = [poor];
   while (frontier.length > 0) {
-    const next: Share[] = [];
-    let richest: Share | undefined;
+    const next: MemberShare[] = [];
+    let richest: MemberShare | undefined;
     for (const to of frontier) {
       for (const topicId of to.member.topics) {
         if (searched.has(topicId)) continue;
@@ -76,7 +76,7 @@ function takeOne(poor: Share, readers: ReadonlyMap<string, readonly Share[]>): b
   return false;
 }
 
-function passOn(richest: Share, steps: ReadonlyMap<Share, Step>): void {
+function passOn(richest: MemberShare, steps: ReadonlyMap<MemberShare, Step>): void {
   let from = richest;
   for (let step = steps.get(from); step !== undefined; step = steps.get(from)) {
     const partition = [...(from.partitions.get(step.topicId) ?? [])].at(-1);

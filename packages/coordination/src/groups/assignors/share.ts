@@ -8,7 +8,7 @@ export interface Place {
   readonly partition: number;
 }
 
-export class Share {
+export class MemberShare {
   readonly member: AssignorMember;
   readonly partitions: Map<string, Set<number>> = new Map();
   count = 0;
@@ -35,7 +35,7 @@ export class Share {
   }
 
   /** Removes and returns the member's partitions beyond `quota`. It prefers to keep those replicated in its rack. */
-  giveUpTo(quota: number, topics: ReadonlyMap<string, CatalogTopic>): Place[] {
+  takeBeyondQuota(quota: number, topics: ReadonlyMap<string, CatalogTopic>): Place[] {
     if (this.count <= quota) return [];
     const places = [...this.partitions].flatMap(([topicId, numbers]) =>
       [...numbers].map((partition, rank) => {

@@ -7,20 +7,21 @@ import type { Partitions } from '../partitions.ts';
 import { addPartition } from '../partitions.ts';
 import type { CatalogTopic } from '../topic-catalog.ts';
 import type { AssignorInput, AssignorMember } from './assignor.ts';
-import { levelOut } from './level-out.ts';
+import { balanceShares } from './level-out.ts';
 import type { Place } from './share.ts';
-import { Share } from './share.ts';
+import { MemberShare } from './share.ts';
 
 export function uniformAssignor(input: AssignorInput): ReadonlyMap<string, Partitions> {
-  const shares = input.members.map((member) => new Share(member));
+  const shares = input.members.map((member) => new MemberShare(member));
   const free = keepPrevious(shares, input.topics);
   if (readSameTopics(input.members)) {
     const quotas = setQuotas(shares, input.topics);
-    for (const share of shares) free.push(...share.giveUpTo(quotas.get(share) ?? 0, input.topics));
+    for (const share of shares)
+      free.push(...share.takeBeyondQuota(quotas.get(share) ?? 0, input.topics));
     handOut(free, (share) => (quotas.get(share) ?? 0) - share.count, shares, input.topics);
   } else {
     handOutToReaders(free, shares, input.topics);
-    levelOut(shares);
+    balanceShares(shares);
   }
   const assigned = shares.filter(({ count }) => count > 0);
   return new Map(assigned.map(({ member, partitions }) => [member.id, partitions]));
@@ -28,7 +29,7 @@ export function uniformAssignor(input: AssignorInput): ReadonlyMap<string, Parti
 
 /** Lets members keep their previous partitions that still exist and are subscribed. Returns the unassigned rest. */
 function keepPrevious(
-  shares: readonly Share[],
+  shares: readonly MemberShare[],
   topics: ReadonlyMap<string, CatalogTopic>,
 ): Place[] {
   const kept = new Map<string, Set<number>>();
@@ -65,9 +66,9 @@ function readSameTopics(members: readonly AssignorMember[]): boolean {
 
 /** Returns each member's target partition count. In an uneven split, those that own the most now get one extra. */
 function setQuotas(
-  shares: readonly Share[],
+  shares: readonly MemberShare[],
   topics: ReadonlyMap<string, CatalogTopic>,
-): ReadonlyMap<Share, number> {
+): ReadonlyMap<MemberShare, number> {
   let total = 0;
   for (const { partitionCount } of topics.values()) total += partitionCount;
   const equal = Math.floor(total / shares.length);
@@ -79,8 +80,8 @@ function setQuotas(
 /** Assigns partitions round-robin to the members that need more, preferring members in a replica's rack. */
 function handOut(
   places: readonly Place[],
-  roomOf: (share: Share) => number,
-  shares: readonly Share[],
+  roomOf: (share: MemberShare) => number,
+  shares: readonly MemberShare[],
   topics: ReadonlyMap<string, CatalogTopic>,
 ): void {
   const far: Place[] = [];
@@ -92,7 +93,7 @@ function handOut(
   }
   for (const place of places) {
     const racks = turns.size === 0 ? [] : (topics.get(place.topicId)?.racks(place.partition) ?? []);
-    let taker: Share | undefined;
+    let taker: MemberShare | undefined;
     for (const rack of racks) taker ??= turns.get(rack)?.next();
     if (taker === undefined) far.push(place);
     else taker.add(place);
@@ -102,16 +103,16 @@ function handOut(
 }
 
 class Turns {
-  readonly #roomOf: (share: Share) => number;
-  #shares: readonly Share[];
+  readonly #roomOf: (share: MemberShare) => number;
+  #shares: readonly MemberShare[];
   #next = 0;
 
-  constructor(shares: readonly Share[], roomOf: (share: Share) => number) {
+  constructor(shares: readonly MemberShare[], roomOf: (share: MemberShare) => number) {
     this.#shares = shares;
     this.#roomOf = roomOf;
   }
 
-  next(): Share | undefined {
+  next(): MemberShare | undefined {
     while (this.#shares.length > 0) {
       for (; this.#next < this.#shares.length; this.#next++) {
         const share = this.#shares[this.#next];
@@ -129,19 +130,19 @@ class Turns {
 /** Gives each partition to its least loaded subscriber, starting with the topics that have few subscribers. */
 function handOutToReaders(
   places: readonly Place[],
-  shares: readonly Share[],
+  shares: readonly MemberShare[],
   topics: ReadonlyMap<string, CatalogTopic>,
 ): void {
-  const readers = new Map<string, Share[]>();
+  const readers = new Map<string, MemberShare[]>();
   for (const topicId of topics.keys()) {
     readers.set(
       topicId,
       shares.filter(({ member }) => member.topics.has(topicId)),
     );
   }
-  const readersOf = (place: Place): readonly Share[] => readers.get(place.topicId) ?? [];
+  const readersOf = (place: Place): readonly MemberShare[] => readers.get(place.topicId) ?? [];
   for (const place of places.toSorted((a, b) => readersOf(a).length - readersOf(b).length)) {
-    let best: Share | undefined;
+    let best: MemberShare | undefined;
     for (const share of readersOf(place)) {
       const isBetter =
         best === undefined ||

@@ -1,26 +1,26 @@
 import { errorIdOf } from '@relevo/client-core/work/dead-letter';
 import type { DEAD_LETTER_ROUTES } from '@relevo/http-api/routes/dead-letters';
-import type { Handlers, HttpDoorDeps } from '../call.ts';
-import { shown } from '../record-bodies.ts';
-import { LETTER_CURSOR } from '../tokens.ts';
+import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
+import { toApiRecord } from '../record-bodies.ts';
+import { DEAD_LETTER_CURSOR } from '../tokens.ts';
 
 export const deadLetterHandlers = ({
   deadLetters,
   redrives,
-}: HttpDoorDeps): Handlers<typeof DEAD_LETTER_ROUTES> => ({
+}: HttpDoorDeps): RouteHandlers<typeof DEAD_LETTER_ROUTES> => ({
   listDeadLetters: (input, { caller }) => deadLetters.summarize(caller, input),
   readDeadLetters: async (input, { caller, reservation }) => {
-    const from = input.cursor ? LETTER_CURSOR.read(input.cursor) : undefined;
+    const from = input.cursor ? DEAD_LETTER_CURSOR.read(input.cursor) : undefined;
     const { letters, next } = await deadLetters.read(caller, { ...input, from, reservation });
     return {
       letters: letters.map(({ letter, record }) => ({
-        ...shown(record, input),
+        ...toApiRecord(record, input),
         origin: letter,
         error: letter.error,
         errorId: errorIdOf(letter),
         attempts: letter.attempts,
       })),
-      cursor: next && LETTER_CURSOR.write(next),
+      cursor: next && DEAD_LETTER_CURSOR.write(next),
     };
   },
   redriveDeadLetters: (input, { caller }) => redrives.run(caller, input),

@@ -3,9 +3,9 @@ import type { ResetTarget } from '@relevo/groups/reset-plan';
 import type { CheckedInput } from '@relevo/http-api/api';
 import type { GROUP_ROUTES } from '@relevo/http-api/routes/groups';
 import { looksLikeSeconds } from '@relevo/http-api/time';
-import type { Handlers, HttpDoorDeps } from '../call.ts';
-import { invalid } from '../problems.ts';
-import { shown } from '../record-bodies.ts';
+import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
+import { invalidRequestError } from '../problems.ts';
+import { toApiRecord } from '../record-bodies.ts';
 import { TAKE_TOKEN } from '../tokens.ts';
 
 export const groupHandlers = ({
@@ -16,7 +16,7 @@ export const groupHandlers = ({
   groupChanges,
   overview,
   topicConsumers,
-}: HttpDoorDeps): Handlers<typeof GROUP_ROUTES> => ({
+}: HttpDoorDeps): RouteHandlers<typeof GROUP_ROUTES> => ({
   takeRecords: async (input, { caller, signal, reservation }) => {
     const {
       records = [],
@@ -24,7 +24,7 @@ export const groupHandlers = ({
       skipped = [],
     } = (await groupTakes.take(caller, { ...input, signal, reservation })) ?? {};
     return {
-      records: records.map((record) => shown(record, input)),
+      records: records.map((record) => toApiRecord(record, input)),
       token: taken && TAKE_TOKEN.write(taken),
       skipped: skipped.length > 0 ? skipped : undefined,
     };
@@ -32,7 +32,7 @@ export const groupHandlers = ({
   commitRecords: async ({ group, token }, { caller }) => {
     const taken = TAKE_TOKEN.read(token);
     if (taken.group !== group)
-      throw invalid(`the token belongs to the group "${taken.group}": commit it there`);
+      throw invalidRequestError(`the token belongs to the group "${taken.group}": commit it there`);
     await groupTakes.commit(caller, taken);
   },
   listGroups: async (_, { caller }) => {

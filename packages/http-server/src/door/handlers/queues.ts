@@ -2,19 +2,19 @@ import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
 import { backoffMs } from '@relevo/base/retry';
 import type { RetryPolicy } from '@relevo/base/retry';
 import { sleep } from '@relevo/base/sleep';
-import { originOf } from '@relevo/client-core/work/job-copy';
+import { originalJobName } from '@relevo/client-core/work/job-copy';
 import type { JobAction } from '@relevo/client-core/work/leader-messages';
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import { JOB_ID_HEADER } from '@relevo/domain/queue-headers';
 import type { ApiRecord, CheckedInput, Output } from '@relevo/http-api/api';
 import type { QUEUE_ROUTES } from '@relevo/http-api/routes/queues';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import type { AskedJob } from '@relevo/queues/names/job-calls';
-import { jobRecords } from '../../inspection/job-records.ts';
+import type { JobQuery } from '@relevo/queues/names/job-calls';
+import { readRecordsAtOffsets } from '../../inspection/job-records.ts';
 import { settingsIn } from '../call.ts';
-import type { Call, Handlers, HttpDoorDeps } from '../call.ts';
-import { invalid } from '../problems.ts';
-import { shown } from '../record-bodies.ts';
+import type { HttpCall, RouteHandlers, HttpDoorDeps } from '../call.ts';
+import { invalidRequestError } from '../problems.ts';
+import { toApiRecord } from '../record-bodies.ts';
 import { JOB_TOKEN } from '../tokens.ts';
 
 /**
@@ -27,11 +27,11 @@ const POLLING: RetryPolicy = { initialMs: 5, maxMs: 500 };
 
 type Preview = Output<'peekJobs'>['jobs'][number]['preview'];
 
-export function queueHandlers(deps: HttpDoorDeps): Handlers<typeof QUEUE_ROUTES> {
+export function queueHandlers(deps: HttpDoorDeps): RouteHandlers<typeof QUEUE_ROUTES> {
   const { jobTakes, jobCalls, jobRetries, queues, groupService, deadLetterCounts, pages } = deps;
   const acknowledge = (
     { queue, token }: Readonly<Record<'queue' | 'token', string>>,
-    { caller }: Call,
+    { caller }: HttpCall,
     action: JobAction,
   ): Promise<void> => jobTakes.acknowledge(caller, queue, JOB_TOKEN.read(token), action);
   return {
@@ -47,9 +47,9 @@ export function queueHandlers(deps: HttpDoorDeps): Handlers<typeof QUEUE_ROUTES>
           token: JOB_TOKEN.write(lock),
           attempt,
           lockMs,
-          origin: originOf({ ...record, topic: input.topic }),
+          origin: originalJobName({ ...record, topic: input.topic }),
           jobId: jobIdIn(record),
-          ...shown(record, input),
+          ...toApiRecord(record, input),
         })),
         ...warned(jobTakes.warnings(input.queue)),
       };
@@ -70,7 +70,7 @@ export function queueHandlers(deps: HttpDoorDeps): Handlers<typeof QUEUE_ROUTES>
         const job = await jobCalls.job(caller, askedJob(input));
         const leftMs = endMs - deps.clock.monotonicMs();
         if (FINAL_STATES.includes(job.state) || leftMs < 1 || signal.aborted)
-          return { ...jobOf(job), partition: job.partition };
+          return { ...jobToJson(job), partition: job.partition };
         await sleep(deps.timers, Math.min(leftMs, backoffMs(POLLING, poll, deps.random)));
       }
     },
@@ -117,13 +117,15 @@ export function queueHandlers(deps: HttpDoorDeps): Handlers<typeof QUEUE_ROUTES>
       if (input.preview) {
         const { id: topicId } = await pages.open(caller, input.topic);
         const offsets = jobs.map(({ offset }) => offset).sort((a, b) => a - b);
-        const records = jobRecords(deps, { ...input, topicId }, offsets, (stored) =>
+        const records = readRecordsAtOffsets(deps, { ...input, topicId }, offsets, (stored) =>
           deps.recordCodec.decode(caller, stored, input),
         );
         for await (const record of records)
-          previews.set(record.offset, previewOf(shown(record, { ...input, values: 'text' })));
+          previews.set(record.offset, previewOf(toApiRecord(record, { ...input, values: 'text' })));
       }
-      return { jobs: jobs.map((job) => ({ ...jobOf(job), preview: previews.get(job.offset) })) };
+      return {
+        jobs: jobs.map((job) => ({ ...jobToJson(job), preview: previews.get(job.offset) })),
+      };
     },
     alterQueueSettings: async ({ queue, set, unset }, { caller }) => {
       const settings = await queues.alter(caller, queue, () => ({ set: settingsIn(set), unset }));
@@ -139,16 +141,16 @@ function jobIdIn({ headers }: Pick<ConsumedRecord, 'headers'>): string | undefin
   return bytes && utf8Decode(bytes);
 }
 
-function askedJob(input: CheckedInput<'cancelJob'>): AskedJob {
+function askedJob(input: CheckedInput<'cancelJob'>): JobQuery {
   const { queue: group, topic, partition, offset, jobId } = input;
   if (jobId !== undefined && (partition ?? offset) === undefined)
     return { group, topic, partition: 0, offset: -1, jobId };
   if (jobId === undefined && partition !== undefined && offset !== undefined)
     return { group, topic, partition, offset };
-  throw invalid('name the job either by "jobId", or by "partition" and "offset"');
+  throw invalidRequestError('name the job either by "jobId", or by "partition" and "offset"');
 }
 
-export const jobOf = (
+export const jobToJson = (
   job: JobStatus & { readonly offset: number },
 ): Output<'peekJobs'>['jobs'][number] => ({
   ...job,

@@ -1,11 +1,11 @@
 /** Applies the parameter `from` of a read, a search or an event stream, and warns of likely slips. */
-import { timeSpelling } from '@relevo/http-api/time';
+import { timeFormatHint } from '@relevo/http-api/time';
 import type { OffsetRange } from '@relevo/node/peers/calls/search';
-import type { ReadEnd } from '@relevo/services/core/fetches';
+import type { ReadIsolation } from '@relevo/services/core/fetches';
 import type { Topic } from '@relevo/services/core/topics';
-import type { Start } from '../../stateless/pages.ts';
-import type { Call, HttpDoorDeps } from '../call.ts';
-import { lastCountIn, startIn } from '../tokens.ts';
+import type { PageStart } from '../../stateless/pages.ts';
+import type { HttpCall, HttpDoorDeps } from '../call.ts';
+import { parseLastCount, parseStart } from '../tokens.ts';
 
 /** A start time may be this far ahead without a warning, because clocks and zones differ. */
 const AHEAD_MS_MAX = 24 * 3_600_000;
@@ -13,20 +13,20 @@ const AHEAD_MS_MAX = 24 * 3_600_000;
 export interface ReadStart {
   readonly topic: Topic;
   readonly from: string;
-  /** The ranges that begin at `startIn(from)`. */
+  /** The ranges that begin at `parseStart(from)`. */
   readonly ranges: readonly OffsetRange[];
-  readonly upTo: ReadEnd;
+  readonly upTo: ReadIsolation;
 }
 
 /** Returns the ranges to read. For `from=-N`, each is narrowed to its last N records. */
 export async function rangesToRead(
   { newestRecords, clock }: HttpDoorDeps,
   { topic, from, ranges, upTo }: ReadStart,
-  { warnings }: Call,
+  { warnings }: HttpCall,
 ): Promise<readonly OffsetRange[]> {
-  const count = lastCountIn(from);
+  const count = parseLastCount(from);
   if (count === undefined) {
-    const slip = slipIn(startIn(from), ranges, clock.wallMs());
+    const slip = slipIn(parseStart(from), ranges, clock.wallMs());
     if (slip !== undefined) warnings.add(`from: ${slip}`);
     return ranges;
   }
@@ -38,7 +38,11 @@ export async function rangesToRead(
   return last.map(({ partition, from: first, end }) => ({ partition, from: first, end }));
 }
 
-function slipIn(start: Start, ranges: readonly OffsetRange[], nowMs: number): string | undefined {
+function slipIn(
+  start: PageStart,
+  ranges: readonly OffsetRange[],
+  nowMs: number,
+): string | undefined {
   if (typeof start === 'string' || ranges.length === 0) return undefined;
   if ('timestampMs' in start)
     return start.timestampMs > nowMs + AHEAD_MS_MAX
@@ -46,5 +50,5 @@ function slipIn(start: Start, ranges: readonly OffsetRange[], nowMs: number): st
       : undefined;
   const { offset } = start;
   if (ranges.some(({ end }) => offset <= end)) return undefined;
-  return `${offset} is taken as an offset, and no partition can be read that far, so reading starts at the end; ${timeSpelling('from', offset)}`;
+  return `${offset} is taken as an offset, and no partition can be read that far, so reading starts at the end; ${timeFormatHint('from', offset)}`;
 }

@@ -3,17 +3,17 @@ import { ApiError } from '@relevo/base/errors';
 import type { ApiRecord, CheckedInput, Output } from '@relevo/http-api/api';
 import { CURSOR_PARTITIONS_MAX, RECORDS_MAX } from '@relevo/http-api/limits';
 import type { RECORD_ROUTES } from '@relevo/http-api/routes/records';
-import type { Skipped } from '@relevo/node/peers/calls/search';
-import { deletedBefore } from '../../stateless/pages.ts';
+import type { SkippedRange } from '@relevo/node/peers/calls/search';
+import { alreadyDeletedRange } from '../../stateless/pages.ts';
 import type { PageRequest } from '../../stateless/pages.ts';
-import { merged } from '../../stateless/skipped.ts';
+import { mergeSkippedRanges } from '../../stateless/skipped.ts';
 import { warningsField } from '../call.ts';
-import type { Call, Handlers, HttpDoorDeps, StreamEvent } from '../call.ts';
-import { invalid } from '../problems.ts';
-import { shown } from '../record-bodies.ts';
-import { SEARCH_CURSOR, cursorIn, cursorText, endTimeIn, startIn } from '../tokens.ts';
+import type { HttpCall, RouteHandlers, HttpDoorDeps, StreamEvent } from '../call.ts';
+import { invalidRequestError } from '../problems.ts';
+import { toApiRecord } from '../record-bodies.ts';
+import { SEARCH_CURSOR, parseCursor, encodeCursor, parseEndTime, parseStart } from '../tokens.ts';
 import type { Cursor } from '../tokens.ts';
-import { jobOf } from './queues.ts';
+import { jobToJson } from './queues.ts';
 import { rangesToRead } from './read-start.ts';
 import { writeRecords } from './write-records.ts';
 
@@ -27,10 +27,10 @@ const BEYOND_ANY_LOG = 10 ** 15 - 1;
 type Reading = CheckedInput<'followRecords'>;
 type Place = Cursor & Omit<PageRequest, 'limit' | 'waitMs'>;
 
-export const recordHandlers = (deps: HttpDoorDeps): Handlers<typeof RECORD_ROUTES> => ({
+export const recordHandlers = (deps: HttpDoorDeps): RouteHandlers<typeof RECORD_ROUTES> => ({
   writeRecords: (input, call) => writeRecords(deps, input, call),
   readRecords: async (input, call) => {
-    const at = await place(deps, input, call, input.cursor ? cursorIn(input.cursor) : undefined);
+    const at = await place(deps, input, call, input.cursor ? parseCursor(input.cursor) : undefined);
     const { records, positions, atEnd } = await deps.pages.read(call.caller, { ...input, ...at });
     const skipped = input.cursor ? [] : deletedAtStart(input, at);
     // Report what cannot be read now, such as leaderless partitions or open transactions. That
@@ -40,10 +40,10 @@ export const recordHandlers = (deps: HttpDoorDeps): Handlers<typeof RECORD_ROUTE
         ...(await deps.pages.readable(at.topic, 'latest', positions.keys(), at.upTo)).skipped,
       );
     return {
-      records: records.map((record) => shown(record, input)),
-      cursor: cursorText({ ...at, positions }),
+      records: records.map((record) => toApiRecord(record, input)),
+      cursor: encodeCursor({ ...at, positions }),
       atEnd,
-      skipped: skipped.length > 0 ? merged(skipped) : undefined,
+      skipped: skipped.length > 0 ? mergeSkippedRanges(skipped) : undefined,
     };
   },
   followRecords: (input, call) => follow(deps, input, call),
@@ -52,7 +52,7 @@ export const recordHandlers = (deps: HttpDoorDeps): Handlers<typeof RECORD_ROUTE
   emptyTopic: async ({ topic, partitions }, { caller, body }) => {
     // Other deletions take `[]` for an empty body, but here it may mean "no partition".
     if (utf8Decode(body).includes('['))
-      throw invalid('this route takes no body: choose with ?partitions=0,1,2');
+      throw invalidRequestError('this route takes no body: choose with ?partitions=0,1,2');
     const ranges = await deps.purges.empty(caller, topic, partitions);
     return { deleted: ranges.map((range) => ({ ...range, to: range.end })) };
   },
@@ -63,17 +63,17 @@ export const recordHandlers = (deps: HttpDoorDeps): Handlers<typeof RECORD_ROUTE
       reservation,
     });
     const queues = fate.queues.map((job) => ({
-      ...jobOf({ ...job, offset: input.offset }),
+      ...jobToJson({ ...job, offset: input.offset }),
       queue: job.queue,
     }));
-    return { ...fate, record: shown(record, input), queues };
+    return { ...fate, record: toApiRecord(record, input), queues };
   },
 });
 
 async function searchRecords(
   deps: HttpDoorDeps,
   input: CheckedInput<'searchRecords'>,
-  call: Call,
+  call: HttpCall,
 ): Promise<Output<'searchRecords'>> {
   const { pages, search } = deps;
   const { caller, reservation } = call;
@@ -81,12 +81,12 @@ async function searchRecords(
   const before = input.cursor ? SEARCH_CURSOR.read(input.cursor) : undefined;
   const topic = await pages.open(caller, input.topic, before?.topicId);
   const from = before?.from ?? String(input.from);
-  const [start, beforeMs] = [startIn(from), endTimeIn(input.until)];
+  const [start, beforeMs] = [parseStart(from), parseEndTime(input.until)];
   const isPeriod = beforeMs !== undefined && typeof start === 'object' && 'timestampMs' in start;
   if (isPeriod && beforeMs <= start.timestampMs)
-    throw invalid('until: the end time must be after the time in `from`');
+    throw invalidRequestError('until: the end time must be after the time in `from`');
   const sinceMs = isPeriod ? start.timestampMs : undefined;
-  const isPending = ({ reason }: Skipped): boolean => reason === 'unavailable';
+  const isPending = ({ reason }: SkippedRange): boolean => reason === 'unavailable';
   const pending = before?.skipped.filter(isPending).map(({ partition }) => partition);
   const added = await pages.readable(topic, start, pending ?? input.partitions);
   const missing = added.skipped.find(isPending);
@@ -122,10 +122,10 @@ async function searchRecords(
     reservation,
   );
   const earlier = before?.skipped.filter((part) => !isPending(part)) ?? [];
-  const skipped = merged([...earlier, ...added.skipped, ...found.skipped]);
+  const skipped = mergeSkippedRanges([...earlier, ...added.skipped, ...found.skipped]);
   // Find the partitions in which an error has stopped the search. An error about records deleted by
   // retention does not count, because the search continues at the log start offset.
-  const stuck = found.covered.flatMap(({ partition, to, end, error }): Skipped[] =>
+  const stuck = found.covered.flatMap(({ partition, to, end, error }): SkippedRange[] =>
     error === undefined ||
     to >= end ||
     found.skipped.some((part) => part.partition === partition && part.reason === 'deleted')
@@ -135,7 +135,7 @@ async function searchRecords(
   const isComplete = !skipped.some(isPending) && found.covered.every(({ to, end }) => to >= end);
   return {
     ...found,
-    records: found.records.map((record) => shown(record, input)),
+    records: found.records.map((record) => toApiRecord(record, input)),
     skipped: [...stuck, ...skipped],
     cursor: isComplete
       ? undefined
@@ -146,9 +146,9 @@ async function searchRecords(
 async function readNewest(
   { pages, newestRecords, recordCodec }: HttpDoorDeps,
   input: CheckedInput<'readNewestRecords'>,
-  { caller, reservation }: Call,
+  { caller, reservation }: HttpCall,
 ): Promise<Output<'readNewestRecords'>> {
-  const cursor = input.cursor ? cursorIn(input.cursor) : undefined;
+  const cursor = input.cursor ? parseCursor(input.cursor) : undefined;
   const topic = await pages.open(caller, input.topic, cursor?.topicId);
   const wanted = [...(cursor?.positions.keys() ?? input.partitions ?? topic.partitions.keys())];
   checkCursorSize(wanted);
@@ -160,7 +160,7 @@ async function readNewest(
   } = await newestRecords.read(caller, {
     topic,
     ends: new Map(wanted.map((at) => [at, cursor?.positions.get(at)?.offset ?? BEYOND_ANY_LOG])),
-    beforeMs: endTimeIn(input.until),
+    beforeMs: parseEndTime(input.until),
     limit: input.limit,
     reservation,
   });
@@ -170,18 +170,18 @@ async function readNewest(
   for (const { partition, offset } of rest)
     positions.set(partition, { offset: offset + 1, leaderEpoch: -1 });
   return {
-    records: records.map((record) => shown(record, input)),
+    records: records.map((record) => toApiRecord(record, input)),
     skipped,
     cursor:
       hasMore || rest.length > 0
-        ? cursorText({ topicId: topic.id, isWhole: false, positions })
+        ? encodeCursor({ topicId: topic.id, isWhole: false, positions })
         : undefined,
   };
 }
 
 function checkCursorSize(partitions: readonly number[]): void {
   if (partitions.length > CURSOR_PARTITIONS_MAX)
-    throw invalid(
+    throw invalidRequestError(
       `a cursor holds up to ${CURSOR_PARTITIONS_MAX} partitions: choose some with ?partitions=0,1,2`,
     );
 }
@@ -193,7 +193,7 @@ function checkCursorSize(partitions: readonly number[]): void {
 async function place(
   deps: HttpDoorDeps,
   input: Reading,
-  call: Call,
+  call: HttpCall,
   cursor: Cursor | undefined,
 ): Promise<Place> {
   const { pages } = deps;
@@ -213,7 +213,7 @@ async function place(
   checkCursorSize(wanted);
   const missing = wanted.filter((partition) => !positions.has(partition));
   const from = cursor ? 'earliest' : input.from;
-  const ranges = await pages.ranges(topic, startIn(from), missing, upTo);
+  const ranges = await pages.ranges(topic, parseStart(from), missing, upTo);
   for (const range of await rangesToRead(deps, { topic, from, ranges, upTo }, call))
     positions.set(range.partition, { offset: range.from, leaderEpoch: -1 });
   return {
@@ -229,21 +229,21 @@ async function place(
 }
 
 /** The offsets that `from` asks for, but that are deleted. */
-const deletedAtStart = ({ from }: Reading, { positions }: Place): Skipped[] =>
+const deletedAtStart = ({ from }: Reading, { positions }: Place): SkippedRange[] =>
   [...positions].flatMap(([partition, { offset }]) =>
-    deletedBefore(startIn(from), partition, offset),
+    alreadyDeletedRange(parseStart(from), partition, offset),
   );
 
 async function* follow(
   deps: HttpDoorDeps,
   input: Reading,
-  call: Call,
+  call: HttpCall,
 ): AsyncGenerator<StreamEvent<ApiRecord>> {
   const last = call.headers['last-event-id']?.toString() || input.lastEventId || input.cursor;
-  let at = await place(deps, input, call, last ? cursorIn(last) : undefined);
+  let at = await place(deps, input, call, last ? parseCursor(last) : undefined);
   const skipped = last ? [] : deletedAtStart(input, at);
   const data = { ...warningsField([...call.warnings]), ...(skipped.length > 0 && { skipped }) };
-  const ready = { event: 'ready', id: cursorText(at), data };
+  const ready = { event: 'ready', id: encodeCursor(at), data };
   // A new client gets a cursor at once: if it reconnects before the first record, it must resume
   // here, and not at a later `latest`. One that resumes is answered after the first read, because
   // only an error status keeps an EventSource from asking for a deleted position for ever.
@@ -261,7 +261,7 @@ async function* follow(
 async function* eventsOfPage(
   { pages }: HttpDoorDeps,
   input: Reading,
-  { caller }: Call,
+  { caller }: HttpCall,
   at: Place,
   first: StreamEvent<ApiRecord> | undefined,
 ): AsyncGenerator<StreamEvent<ApiRecord>, Cursor['positions']> {
@@ -274,7 +274,7 @@ async function* eventsOfPage(
       offset: record.offset + 1,
       leaderEpoch: record.leaderEpoch,
     });
-    yield { id: cursorText(cursor), data: shown(record, input) };
+    yield { id: encodeCursor(cursor), data: toApiRecord(record, input) };
   }
   if (page.records.length === 0) yield {};
   return page.positions;

@@ -1,12 +1,12 @@
-import { withWarning } from '@relevo/domain/mistaken-timing';
+import { withTimingWarning } from '@relevo/domain/mistaken-timing';
 import type { SCHEDULE_ROUTES } from '@relevo/http-api/routes/schedules';
-import type { Handlers, HttpDoorDeps } from '../call.ts';
+import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
 
 export const scheduleHandlers = ({
   schedules,
-}: HttpDoorDeps): Handlers<typeof SCHEDULE_ROUTES> => ({
+}: HttpDoorDeps): RouteHandlers<typeof SCHEDULE_ROUTES> => ({
   listSchedules: async ({ topic }, { caller }) => ({
-    schedules: (await schedules.list(caller, topic)).map(withWarning),
+    schedules: (await schedules.list(caller, topic)).map(withTimingWarning),
   }),
   removeSchedule: async (named, { caller }) => ({ removed: await schedules.remove(caller, named) }),
 });

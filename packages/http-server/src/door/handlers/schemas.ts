@@ -1,21 +1,21 @@
 import { defined } from '@relevo/base/assert';
 import {
   CONTEXT_SETTING,
-  contextSetTo,
-  referencesIn,
-  unqualified,
+  parseContextSetting,
+  qualifyReferences,
+  unqualifiedSubject,
 } from '@relevo/domain/schema-contexts';
 import type { Output } from '@relevo/http-api/api';
 import type { SCHEMA_ROUTES } from '@relevo/http-api/routes/schemas';
-import { rulesOf } from '@relevo/services/schemas/payload-checks';
+import { schemaValidationRules } from '@relevo/services/schemas/payload-checks';
 import type { SubjectSummary } from '@relevo/services/schemas/schemas';
-import type { Handlers, HttpDoorDeps } from '../call.ts';
+import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
 
 export const schemaHandlers = ({
   admin,
   schemas,
   violations,
-}: HttpDoorDeps): Handlers<typeof SCHEMA_ROUTES> => ({
+}: HttpDoorDeps): RouteHandlers<typeof SCHEMA_ROUTES> => ({
   listSubjects: async (_, { caller }) => ({
     subjects: (await schemas.listSubjects(caller, {})).subjects.map(subjectOf),
   }),
@@ -25,7 +25,7 @@ export const schemaHandlers = ({
       schemas.versions(caller, subject, true),
       schemas.getSubjectSettings(caller, { subject }),
     ]);
-    const references = referencesIn(schema.context, schema.references);
+    const references = qualifyReferences(schema.context, schema.references);
     return { ...settings, subject, type: schema.type, versions, schema: { ...schema, references } };
   },
   describeTopicSchemas: async ({ topic }, { caller }) => {
@@ -33,15 +33,15 @@ export const schemaHandlers = ({
       (await admin.describeTopics(caller, [topic]))[0],
       'the described topic',
     );
-    const context = contextSetTo(described.topic.config.get(CONTEXT_SETTING)) ?? ':*:';
+    const context = parseContextSetting(described.topic.config.get(CONTEXT_SETTING)) ?? ':*:';
     const { subjects } = await schemas.listSubjects(caller, { prefix: `${context}${topic}-` });
     // A topic's subjects are named TOPIC-key, TOPIC-value or TOPIC-RecordName, with no further
     // hyphen. So "orders-eu-value" does not belong to the topic "orders".
     const own = subjects.filter(
-      ({ subject }) => !unqualified(subject).includes('-', topic.length + 1),
+      ({ subject }) => !unqualifiedSubject(subject).includes('-', topic.length + 1),
     );
     const validation = { key: 'off', value: 'off' };
-    for (const { part, refuses } of rulesOf(described.topic))
+    for (const { part, refuses } of schemaValidationRules(described.topic))
       validation[part] = refuses ? 'refuse' : 'count';
     return {
       subjects: own.map(subjectOf),

@@ -4,14 +4,18 @@ import { shellOption } from '@relevo/base/shell-words';
 import { VERSION } from '@relevo/base/version';
 import type { Output } from '@relevo/http-api/api';
 import type { SECURITY_ROUTES } from '@relevo/http-api/routes/security';
-import { mechanismsOf, securityOf } from '@relevo/node/config/listener-security';
+import { saslMechanismsOf, listenerSecurityOf } from '@relevo/node/config/listener-security';
 import { userOf } from '@relevo/services/core/caller';
-import type { Applicant } from '@relevo/services/security/logins';
-import { aclRecord, checkCanMatch, memberRecord } from '@relevo/services/security/security-records';
-import type { Handlers, HttpDoorDeps } from '../call.ts';
+import type { UnauthenticatedClient } from '@relevo/services/security/logins';
+import {
+  aclRecord,
+  checkAclCanMatch,
+  roleMemberRecord,
+} from '@relevo/services/security/security-records';
+import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
 import { brokerUrls } from '../sites.ts';
 
-export function securityHandlers(deps: HttpDoorDeps): Handlers<typeof SECURITY_ROUTES> {
+export function securityHandlers(deps: HttpDoorDeps): RouteHandlers<typeof SECURITY_ROUTES> {
   const { config, logins, securityAdmin, topics } = deps;
   return {
     describeSession: async (_, { caller, applicant, login }) => ({
@@ -46,12 +50,12 @@ export function securityHandlers(deps: HttpDoorDeps): Handlers<typeof SECURITY_R
     }),
     alterRights: ({ addRules, removeRules, addMembers, removeMembers }, { caller }) =>
       securityAdmin.alter(caller, ['acls'], () => {
-        addRules.forEach(checkCanMatch);
+        addRules.forEach(checkAclCanMatch);
         return [
           ...removeRules.map((rule) => aclRecord(rule, true)),
-          ...removeMembers.map((member) => memberRecord(member, true)),
+          ...removeMembers.map((member) => roleMemberRecord(member, true)),
           ...addRules.map((rule) => aclRecord(rule, false)),
-          ...addMembers.map((member) => memberRecord(member, false)),
+          ...addMembers.map((member) => roleMemberRecord(member, false)),
         ];
       }),
     setPassword: ({ user, password }, { caller }) =>
@@ -68,10 +72,12 @@ function commandOptionsFor({ config }: HttpDoorDeps, user: string): string {
   const listeners = config['advertised.grpc'];
   const forClients = listeners.find((one) => one.listener !== config['inter.broker.listener.name']);
   const { listener, address } = defined(forClients ?? listeners[0], 'a gRPC listener');
-  const { hasTls, login } = securityOf(config, listener);
+  const { hasTls, login } = listenerSecurityOf(config, listener);
   // Where tokens are accepted, the user may have no password.
   const hasPassword =
-    login === 'sasl' && user !== ANONYMOUS_NAME && !mechanismsOf(config).includes('OAUTHBEARER');
+    login === 'sasl' &&
+    user !== ANONYMOUS_NAME &&
+    !saslMechanismsOf(config).includes('OAUTHBEARER');
   return [
     shellOption('bootstrap', address),
     ...(hasTls ? ['--tls'] : []),
@@ -81,7 +87,7 @@ function commandOptionsFor({ config }: HttpDoorDeps, user: string): string {
 
 function loginsFor(
   { logins }: HttpDoorDeps,
-  applicant: Applicant,
+  applicant: UnauthenticatedClient,
 ): Output<'describeSession'>['logins'] {
   if (applicant.security.login === 'certificate') return ['certificate'];
   const mechanisms = logins.acceptsSecrets(applicant) ? logins.mechanisms(applicant) : [];

@@ -1,22 +1,26 @@
 import { defined } from '@relevo/base/assert';
-import { addingOf, removingOf, replicationFactorOf } from '@relevo/controller/moves/moves';
-import { factorOfTopic } from '@relevo/controller/topics/topic-commands';
+import {
+  addingReplicasOf,
+  removingReplicasOf,
+  replicationFactorOf,
+} from '@relevo/controller/moves/moves';
+import { replicationFactorOfTopic } from '@relevo/controller/topics/topic-commands';
 import type { Output } from '@relevo/http-api/api';
 import type { TOPIC_ROUTES, TopicTotals } from '@relevo/http-api/routes/topics';
 import { topicSettingText } from '@relevo/controller/settings/topic-config';
-import { SharedAnswers } from '@relevo/services/core/shared-answers';
-import type { Metadata, Topic, TopicPartition } from '@relevo/services/core/topics';
-import type { Logs } from '../../inspection/overview.ts';
+import { MetadataResponseCache } from '@relevo/services/core/shared-answers';
+import type { DescribedMetadata, Topic, TopicPartition } from '@relevo/services/core/topics';
+import type { LogStatsLookup } from '../../inspection/overview.ts';
 import { settingsIn, warningsField } from '../call.ts';
-import type { Handlers, HttpDoorDeps } from '../call.ts';
+import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
 
 export function topicHandlers({
   admin,
   topics,
   overview,
   undo,
-}: HttpDoorDeps): Handlers<typeof TOPIC_ROUTES> {
-  const shared = new SharedAnswers<Output<'listPartitions'>>();
+}: HttpDoorDeps): RouteHandlers<typeof TOPIC_ROUTES> {
+  const shared = new MetadataResponseCache<Output<'listPartitions'>>();
   return {
     listTopics: async (_, { caller }) => {
       const logs = await overview.logs(caller);
@@ -25,7 +29,7 @@ export function topicHandlers({
     listPartitions: async (_, { caller }) => {
       const metadata = topics.known(caller);
       const all = topicsIn(metadata);
-      const answerWith = (logs: Logs): Output<'listPartitions'> => ({
+      const answerWith = (logs: LogStatsLookup): Output<'listPartitions'> => ({
         topics: all.map((topic) => ({
           name: topic.name,
           internal: topic.internal,
@@ -93,23 +97,23 @@ export function topicHandlers({
 
 const isBehind = ({ isr, replicas }: TopicPartition): boolean => isr.length < replicas.length;
 
-const topicsIn = ({ topics }: Metadata): Topic[] =>
+const topicsIn = ({ topics }: DescribedMetadata): Topic[] =>
   topics.filter((topic) => 'partitions' in topic).sort((a, b) => (a.name < b.name ? -1 : 1));
 
-function summaryOf(topic: Topic, logs: Logs): Output<'listTopics'>['topics'][number] {
+function summaryOf(topic: Topic, logs: LogStatsLookup): Output<'listTopics'>['topics'][number] {
   const { name, internal, partitions } = topic;
   return {
     name,
     internal,
     partitions: partitions.length,
-    replicationFactor: factorOfTopic(topic),
+    replicationFactor: replicationFactorOfTopic(topic),
     underReplicated: partitions.filter((one) => one.isr.length < replicationFactorOf(one)).length,
     offline: partitions.filter(({ leader }) => leader < 0).length,
     ...totalsOf(topic, logs),
   };
 }
 
-function totalsOf({ name, partitions }: Topic, logs: Logs): TopicTotals {
+function totalsOf({ name, partitions }: Topic, logs: LogStatsLookup): TopicTotals {
   const led = partitions.flatMap(({ leader }, partition) => logs(name, partition, leader) ?? []);
   return {
     uncountedPartitions: partitions.length - led.length,
@@ -124,7 +128,7 @@ function totalsOf({ name, partitions }: Topic, logs: Logs): TopicTotals {
 
 const partitionsOf = (
   { name, partitions }: Topic,
-  logs: Logs,
+  logs: LogStatsLookup,
 ): Output<'listPartitions'>['topics'][number]['partitions'] =>
   partitions.map((known, partition) => {
     const { leader, replicas, isr, move } = known;
@@ -137,8 +141,8 @@ const partitionsOf = (
       leader,
       replicas,
       isr,
-      adding: move && addingOf(known),
-      removing: move && removingOf(known),
+      adding: move && addingReplicasOf(known),
+      removing: move && removingReplicasOf(known),
       lag: isBehind(known) ? replicas.map(lagOf) : undefined,
     };
   });

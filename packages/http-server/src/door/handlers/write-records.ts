@@ -4,52 +4,55 @@ import { ApiError } from '@relevo/base/errors';
 import { SCHEMAS_LEVEL } from '@relevo/controller/cluster/features';
 import type { CheckedInput, Output } from '@relevo/http-api/api';
 import { IDEMPOTENCY_KEY_LENGTH_MAX } from '@relevo/http-api/limits';
-import type { Sent } from '@relevo/queues/names/named-sends';
-import { unlessNotFound } from '@relevo/schema/json-records';
-import type { Encoded, SchemaIds } from '@relevo/services/relay/keyed-sends';
-import type { Receipt, SendRequest, Trace } from '@relevo/services/relay/records';
-import { tracedRecords } from '@relevo/services/relay/traced-records';
+import type { SentJob } from '@relevo/queues/names/named-sends';
+import { undefinedIfNotFound } from '@relevo/schema/json-records';
+import type { EncodedSend, SchemaIds } from '@relevo/services/relay/keyed-sends';
+import type { Receipt, SendRequest, TraceContext } from '@relevo/services/relay/records';
+import { withTraceHeaders } from '@relevo/services/relay/traced-records';
 import { warningsField } from '../call.ts';
-import type { Call, HttpDoorDeps } from '../call.ts';
-import { addedBytes, keptHeaders } from '../kept-headers.ts';
-import type { KeptHeaders } from '../kept-headers.ts';
-import { invalid } from '../problems.ts';
-import { formatOf, mediaTypeOf, recordsIn } from '../record-bodies.ts';
+import type { HttpCall, HttpDoorDeps } from '../call.ts';
+import { addedHeaderBytes, copiedHttpHeaders } from '../kept-headers.ts';
+import type { CopiedHttpHeaders } from '../kept-headers.ts';
+import { invalidRequestError } from '../problems.ts';
+import { bodyFormatOf, mediaTypeOf, parseRecords } from '../record-bodies.ts';
 import type { BodyFormat, SentRecord } from '../record-bodies.ts';
-import { traceIn } from '../trace-headers.ts';
+import { parseTraceHeaders } from '../trace-headers.ts';
 import { bodyWarnings, contentWarnings, fieldWarnings, lineWarnings } from '../write-warnings.ts';
 
 export async function writeRecords(
   deps: HttpDoorDeps,
   input: CheckedInput<'writeRecords'>,
-  { caller, headers, body, reservation }: Call,
+  { caller, headers, body, reservation }: HttpCall,
 ): Promise<Output<'writeRecords'>> {
   const { topics, relay, keyedSends, recordCodec, schemas, timers, clock } = deps;
   const { topic, jobId, replaceIn = '' } = input;
   const choices = [input.keySchemaId, input.valueSchemaId, input.keyMessage, input.valueMessage];
   if (!input.encode && choices.some((choice) => choice !== undefined))
-    throw invalid('a schema or message is chosen only for encoding: add ?encode=true');
+    throw invalidRequestError('a schema or message is chosen only for encoding: add ?encode=true');
   if (input.encode && topics.metadataVersion < SCHEMAS_LEVEL)
     throw new ApiError(
       'UNSUPPORTED_VERSION',
       `schemas need metadata.version ${SCHEMAS_LEVEL}: finish the upgrade`,
     );
   const warnings: string[] = [];
-  const kept = keptHeaders(headers, input.keepHeaders, warnings);
+  const kept = copiedHttpHeaders(headers, input.keepHeaders, warnings);
   const { format, records } = await readBody(input, { headers, body }, timers, warnings);
   if (kept.length > 0)
-    deps.quotas.charge(caller, 'producer_byte_rate', addedBytes(kept, records.length));
+    deps.quotas.charge(caller, 'producer_byte_rate', addedHeaderBytes(kept, records.length));
   const key = headers['idempotency-key']?.toString();
   if (key !== undefined && (key === '' || key.length > IDEMPOTENCY_KEY_LENGTH_MAX))
-    throw invalid(
+    throw invalidRequestError(
       `an Idempotency-Key has 1 to ${IDEMPOTENCY_KEY_LENGTH_MAX} characters: use a UUID, for example`,
     );
-  if (jobId === undefined && replaceIn !== '') throw invalid('?replaceIn needs a ?jobId');
+  if (jobId === undefined && replaceIn !== '')
+    throw invalidRequestError('?replaceIn needs a ?jobId');
   if (jobId !== undefined && (records.length > 1 || key !== undefined))
-    throw invalid('nothing was written: with ?jobId, send one record, and no Idempotency-Key');
-  const trace = traceIn(headers, (warning) => warnings.push(warning));
+    throw invalidRequestError(
+      'nothing was written: with ?jobId, send one record, and no Idempotency-Key',
+    );
+  const trace = parseTraceHeaders(headers, (warning) => warnings.push(warning));
   const request = { topic, records, receiptTokens: input.tokens };
-  const encode = async (planned?: SchemaIds): Promise<Encoded> => {
+  const encode = async (planned?: SchemaIds): Promise<EncodedSend> => {
     const ids = planned ?? (await chooseSchemas(schemas, caller, input));
     const messages = { key: input.keyMessage, value: input.valueMessage };
     return {
@@ -89,14 +92,14 @@ export async function writeRecords(
 /** Parses the body, and adds its warnings. An error repeats the warnings so far, so that one correction is enough. */
 async function readBody(
   input: CheckedInput<'writeRecords'>,
-  { headers, body }: Pick<Call, 'headers' | 'body'>,
+  { headers, body }: Pick<HttpCall, 'headers' | 'body'>,
   timers: HttpDoorDeps['timers'],
   warnings: string[],
 ): Promise<{ format: BodyFormat; records: SentRecord[] }> {
   const mediaType = mediaTypeOf(headers['content-type']);
   try {
-    const format = formatOf(input, mediaType, body);
-    const records = await recordsIn(body, format, input, timers);
+    const format = bodyFormatOf(input, mediaType, body);
+    const records = await parseRecords(body, format, input, timers);
     if (format === 'split-lines') warnings.push(...lineWarnings(body));
     warnings.push(
       ...(format === 'raw' ? bodyWarnings(body, mediaType, input.raw) : contentWarnings(records)),
@@ -108,30 +111,33 @@ async function readBody(
   }
 }
 
-function withHeaders(records: SendRequest['records'], kept: KeptHeaders): SendRequest['records'] {
+function withHeaders(
+  records: SendRequest['records'],
+  kept: CopiedHttpHeaders,
+): SendRequest['records'] {
   if (kept.length === 0) return records;
   const added = kept.map(([key, value]) => ({ key, value: utf8Encode(value) }));
   return records.map((record) => ({ ...record, headers: [...(record.headers ?? []), ...added] }));
 }
 
-type JobReceipt = Receipt & Partial<Omit<Sent, 'receipt'>>;
+type JobReceipt = Receipt & Partial<Omit<SentJob, 'receipt'>>;
 
 /** Writes a record with a name. An HTTP request is a send of its own, so it has no `sendId`. */
 async function writeJob(
   { namedSends, relay, clock }: HttpDoorDeps,
-  caller: Call['caller'],
+  caller: HttpCall['caller'],
   {
     jobId,
     replaceIn,
     trace,
     ...request
-  }: SendRequest & { jobId: string; replaceIn: string; trace: Trace | undefined },
+  }: SendRequest & { jobId: string; replaceIn: string; trace: TraceContext | undefined },
 ): Promise<JobReceipt[]> {
   const room = {
     wallMs: clock.wallMs(),
     batchBytes: relay.producer.settingsOf(request.topic).maxMessageBytes,
   };
-  const traced = trace ? tracedRecords(request.records, trace, room) : request.records;
+  const traced = trace ? withTraceHeaders(request.records, trace, room) : request.records;
   const records = traced.map((record) => ({ ...record, id: '', sendId: 0, jobId, replaceIn }));
   return (await namedSends.send(caller, { ...request, records })).map((outcome) => {
     if (outcome instanceof ApiError) throw outcome;
@@ -147,13 +153,13 @@ async function writeJob(
  */
 async function chooseSchemas(
   schemas: HttpDoorDeps['schemas'],
-  caller: Call['caller'],
+  caller: HttpCall['caller'],
   { topic, keySchemaId, valueSchemaId }: CheckedInput<'writeRecords'>,
 ): Promise<SchemaIds> {
   const latest = (part: string): Promise<number | undefined> =>
     schemas
       .getText(caller, { topic, subject: `${topic}-${part}` })
-      .then(({ id }) => id, unlessNotFound);
+      .then(({ id }) => id, undefinedIfNotFound);
   const [key, value] = await Promise.all([
     keySchemaId ?? latest('key'),
     valueSchemaId ?? latest('value'),

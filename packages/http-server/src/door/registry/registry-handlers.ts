@@ -1,23 +1,25 @@
 /** The routes of Confluent's schema registry. */
-import { LATEST } from '@relevo/controller/schemas/lookups';
+import { LATEST_VERSION } from '@relevo/controller/schemas/lookups';
 import type { SubjectSettings } from '@relevo/controller/schemas/lookups';
 import { RegistryError } from '@relevo/controller/schemas/registry-error';
 import {
   GLOBAL_CONTEXT,
   contextName,
   contextOf,
-  referencesIn,
-  unqualified,
+  qualifyReferences,
+  unqualifiedSubject,
 } from '@relevo/domain/schema-contexts';
 import type { Caller } from '@relevo/services/core/caller';
 import type { VersionedSchema } from '@relevo/services/schemas/schemas';
 import { z } from 'zod';
 import type { HttpDoorDeps } from '../call.ts';
-import { configOf, modeOf, newSchemaOf } from './registry-inputs.ts';
-import type { Input } from './registry-inputs.ts';
+import { parseConfigBody, parseModeBody, parseSchemaBody } from './registry-inputs.ts';
+import type { RegistryInput } from './registry-inputs.ts';
 
 /** Route handlers, keyed by `METHOD /path`. A result is sent as JSON, unless it is a string. */
-type Handlers = Readonly<Record<string, (caller: Caller, input: Input) => Promise<unknown>>>;
+type Handlers = Readonly<
+  Record<string, (caller: Caller, input: RegistryInput) => Promise<unknown>>
+>;
 
 const METADATA = z.object({ properties: z.record(z.string(), z.unknown()) });
 
@@ -42,13 +44,13 @@ export const registryHandlers = (deps: HttpDoorDeps): Handlers => ({
 });
 
 function schemaHandlers({ schemas }: HttpDoorDeps): Handlers {
-  const find = (caller: Caller, input: Input): Promise<VersionedSchema> =>
+  const find = (caller: Caller, input: RegistryInput): Promise<VersionedSchema> =>
     schemas.getText(caller, { ...input, subject: '' });
   const byId: Handlers[string] = async (caller, input) =>
     described(withReferences(await find(caller, input), input));
   const uses = async (
     caller: Caller,
-    input: Input,
+    input: RegistryInput,
   ): Promise<{ subject: string; version: number }[]> =>
     (await schemas.uses(caller, { ...input, subject: '' }))
       .filter(({ deleted }) => input.deleted || !deleted)
@@ -85,7 +87,7 @@ function schemaHandlers({ schemas }: HttpDoorDeps): Handlers {
 function subjectHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
   const check: Handlers[string] = async (caller, input) => {
     const { incompatibilities: messages } = await schemas
-      .checkSchema(caller, { ...newSchemaOf(input), version: input.version })
+      .checkSchema(caller, { ...parseSchemaBody(input), version: input.version })
       .catch((error: unknown) => {
         if (input.verbose && error instanceof RegistryError && error.code === 'INVALID_SCHEMA')
           return { incompatibilities: [error.message] };
@@ -94,17 +96,17 @@ function subjectHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
     return { is_compatible: messages.length === 0, ...(input.verbose && { messages }) };
   };
   // "latest" never resolves to a deleted version, even with `?deleted=true`.
-  const byVersion = (caller: Caller, input: Input): Promise<VersionedSchema> =>
+  const byVersion = (caller: Caller, input: RegistryInput): Promise<VersionedSchema> =>
     inAnyContext(schemas, caller, input, (subject) =>
       schemas.getText(caller, {
         ...input,
         subject,
-        deleted: input.deleted && input.version !== LATEST,
+        deleted: input.deleted && input.version !== LATEST_VERSION,
       }),
     );
   const remove = async (
     caller: Caller,
-    { subject, version, permanent }: Input,
+    { subject, version, permanent }: RegistryInput,
   ): Promise<readonly number[]> =>
     (await schemaChanges.deleteVersions(caller, { subject, version, permanent })).versions;
   return {
@@ -120,7 +122,7 @@ function subjectHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
     },
     'POST /subjects/:subject': async (caller, input) => {
       const found = await inAnyContext(schemas, caller, input, (subject) =>
-        schemas.lookUpSchema(caller, { ...newSchemaOf(input), subject }, input.deleted),
+        schemas.lookUpSchema(caller, { ...parseSchemaBody(input), subject }, input.deleted),
       );
       return described(await schemas.formatted(caller, found, input));
     },
@@ -151,7 +153,7 @@ function subjectHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
           'notPermitted',
           'force is not supported here: set the compatibility level NONE instead',
         );
-      const registered = await schemaChanges.registerSchema(caller, newSchemaOf(input));
+      const registered = await schemaChanges.registerSchema(caller, parseSchemaBody(input));
       return described(await schemas.formatted(caller, registered, input));
     },
     'GET /subjects/:subject/versions/:version': async (caller, input) =>
@@ -170,7 +172,7 @@ function subjectHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
 function settingHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
   const own = async (
     caller: Caller,
-    input: Input,
+    input: RegistryInput,
     what: 'compatibility' | 'mode',
   ): Promise<SubjectSettings> => {
     const { subject, defaultToGlobal } = input;
@@ -203,13 +205,13 @@ function settingHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
   return {
     'GET /config/:subject?': config,
     'PUT /config/:subject?': async (caller, input) => {
-      const settings = await schemaChanges.alterSubjectSettings(caller, configOf(input));
+      const settings = await schemaChanges.alterSubjectSettings(caller, parseConfigBody(input));
       return { compatibility: settings.compatibility, ...normalization(settings) };
     },
     'DELETE /config/:subject?': reset(config, { compatibility: '', normalize: '' }),
     'GET /mode/:subject?': mode,
     'PUT /mode/:subject?': async (caller, input) => {
-      const change = modeOf(input);
+      const change = parseModeBody(input);
       await schemaChanges.alterSubjectSettings(caller, change);
       return { mode: change.mode || null };
     },
@@ -225,7 +227,7 @@ function settingHandlers({ schemas, schemaChanges }: HttpDoorDeps): Handlers {
 async function inAnyContext(
   schemas: HttpDoorDeps['schemas'],
   caller: Caller,
-  { subject, deleted }: Input,
+  { subject, deleted }: RegistryInput,
   find: (subject: string) => Promise<VersionedSchema>,
 ): Promise<VersionedSchema> {
   const attempt = (name: string): Promise<VersionedSchema | RegistryError> =>
@@ -237,22 +239,25 @@ async function inAnyContext(
   if (!(first instanceof RegistryError)) return first;
   const { subjects } = await schemas.listSubjects(caller, { prefix: `:*:${subject}`, deleted });
   for (const { subject: other } of subjects) {
-    if (other === subject || unqualified(other) !== subject) continue;
+    if (other === subject || unqualifiedSubject(other) !== subject) continue;
     const found = await attempt(other);
     if (!(found instanceof RegistryError)) return found;
   }
   throw first;
 }
 
-const withReferences = (found: VersionedSchema, { referenceFormat }: Input): VersionedSchema =>
+const withReferences = (
+  found: VersionedSchema,
+  { referenceFormat }: RegistryInput,
+): VersionedSchema =>
   referenceFormat === 'qualified'
-    ? { ...found, references: referencesIn(found.context, found.references) }
+    ? { ...found, references: qualifyReferences(found.context, found.references) }
     : found;
 
 const normalization = ({ normalize, own }: SubjectSettings): object =>
   normalize === 'true' || own.includes('normalize') ? { normalize: normalize === 'true' } : {};
 
-const page = <Item>(items: readonly Item[], { offset, limit }: Input): Item[] =>
+const page = <Item>(items: readonly Item[], { offset, limit }: RegistryInput): Item[] =>
   items.slice(offset, limit > 0 ? offset + limit : undefined);
 
 const described = ({

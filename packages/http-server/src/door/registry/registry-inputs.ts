@@ -1,18 +1,18 @@
 /** Parses and validates requests to the Confluent-compatible schema registry API. */
-import { LATEST } from '@relevo/controller/schemas/lookups';
+import { LATEST_VERSION } from '@relevo/controller/schemas/lookups';
 import { RegistryError } from '@relevo/controller/schemas/registry-error';
 import { SCHEMA_ID_MAX } from '@relevo/controller/schemas/schema-commands';
 import {
-  contextNamed,
+  contextPrefixOf,
   contextOf,
-  qualified,
+  qualifiedSubject,
   withoutDefaultContext,
 } from '@relevo/domain/schema-contexts';
 import type { NewSchema } from '@relevo/services/schemas/candidate';
-import type { SettingsChange } from '@relevo/services/schemas/schema-changes';
+import type { SubjectSettingsUpdate } from '@relevo/services/schemas/schema-changes';
 import type { FastifyRequest } from 'fastify';
 import { z } from 'zod';
-import { checkDeletionBody, jsonObject, jsonText } from '../bodies.ts';
+import { checkNoBodyOnDelete, parseJsonObject, decodeJsonText } from '../bodies.ts';
 import { HttpError } from '../problems.ts';
 
 /** A boolean query parameter in any letter case, because Python clients write `False`. */
@@ -68,7 +68,13 @@ const SCHEMA = z.strictObject({
   schema: z.string().default(''),
   schemaType: z.string().default('AVRO'),
   references: z
-    .array(z.object({ name: z.string(), subject: z.string(), version: z.int32().default(LATEST) }))
+    .array(
+      z.object({
+        name: z.string(),
+        subject: z.string(),
+        version: z.int32().default(LATEST_VERSION),
+      }),
+    )
     .default([]),
   metadata: object,
   ruleSet: object,
@@ -76,7 +82,7 @@ const SCHEMA = z.strictObject({
     .int32()
     .refine((id) => id > 0 || id === -1, 'must be positive')
     .default(-1),
-  version: z.int32().min(LATEST).default(0),
+  version: z.int32().min(LATEST_VERSION).default(0),
   guid: z.string().default(''),
   // Also accept fields that only responses need, because tools post back schemas that they have
   // read.
@@ -114,7 +120,7 @@ type Flag =
  * The parsed path, query and body of a schema registry request. Path parameters that the route does
  * not have are "" or 0.
  */
-export interface Input extends Readonly<Record<Flag, boolean>> {
+export interface RegistryInput extends Readonly<Record<Flag, boolean>> {
   readonly subject: string;
   readonly version: number;
   readonly id: number;
@@ -133,8 +139,8 @@ export interface Input extends Readonly<Record<Flag, boolean>> {
   readonly body: Uint8Array;
 }
 
-export function inputOf(request: FastifyRequest, body: Uint8Array): Input {
-  checkDeletionBody(request.method, body);
+export function parseRegistryInput(request: FastifyRequest, body: Uint8Array): RegistryInput {
+  checkNoBodyOnDelete(request.method, body);
   // Convert parameter names to camel case: Python writes `deleted_only` and `reference_format`.
   const parameters = Object.entries(request.query ?? {}).map(
     ([name, text]) =>
@@ -154,16 +160,17 @@ export function inputOf(request: FastifyRequest, body: Uint8Array): Input {
   } = z.record(z.string(), z.string()).parse({ ...Object(request.params) });
   if (!/^-?\d{1,10}$/.test(id))
     throw new RegistryError('noSchema', 'Schema not found: an id is a number');
-  const context = contextNamed(named ?? '.');
+  const context = contextPrefixOf(named ?? '.');
   if (contextOf(context) !== context)
     throw new HttpError(400, 'the name of a context cannot have a colon');
   // Accept `:.name` as a short form of the schema context `:.name:`.
   const inContext = (name: string): string =>
-    withoutDefaultContext(qualified(context, name.replace(/^:\.[^:]*$/, '$&:')));
+    withoutDefaultContext(qualifiedSubject(context, name.replace(/^:\.[^:]*$/, '$&:')));
   return {
     ...query,
     subjectPrefix:
-      (named ?? query.subjectPrefix) && qualified(context || ':.:', query.subjectPrefix ?? ''),
+      (named ?? query.subjectPrefix) &&
+      qualifiedSubject(context || ':.:', query.subjectPrefix ?? ''),
     body,
     guid,
     id: Number(id),
@@ -177,10 +184,11 @@ export function inputOf(request: FastifyRequest, body: Uint8Array): Input {
   };
 }
 
-const bodyOf = ({ body }: Input): Readonly<Record<string, unknown>> => jsonObject(jsonText(body));
+const bodyOf = ({ body }: RegistryInput): Readonly<Record<string, unknown>> =>
+  parseJsonObject(decodeJsonText(body));
 
 /** Parses the body of `PUT /config`. A null value removes that setting. */
-export function configOf(input: Input): SettingsChange {
+export function parseConfigBody(input: RegistryInput): SubjectSettingsUpdate {
   const body = bodyOf(input);
   const {
     compatibilityLevel: level,
@@ -196,7 +204,7 @@ export function configOf(input: Input): SettingsChange {
   };
 }
 
-export function modeOf(input: Input): SettingsChange {
+export function parseModeBody(input: RegistryInput): SubjectSettingsUpdate {
   const body = bodyOf(input);
   const { mode } = checked<{ mode?: string | undefined }>(
     body['mode'] === null ? MODE.partial() : MODE,
@@ -206,7 +214,7 @@ export function modeOf(input: Input): SettingsChange {
   return { subject: input.subject, force: input.force, mode: mode ?? '' };
 }
 
-export function newSchemaOf(input: Input): NewSchema {
+export function parseSchemaBody(input: RegistryInput): NewSchema {
   const {
     schema: text,
     schemaType: type,
@@ -251,7 +259,7 @@ function checked<Value>(shape: z.ZodType<Value>, fields: object, status: number)
 }
 
 function versionOf(text: string): number {
-  if (/^(latest|-1)$/i.test(text)) return LATEST;
+  if (/^(latest|-1)$/i.test(text)) return LATEST_VERSION;
   if (/^0*[1-9]\d*$/.test(text) && Number(text) <= SCHEMA_ID_MAX) return Number(text);
   throw new RegistryError(
     'invalidVersion',

@@ -8,10 +8,10 @@ import { SCHEMA_BYTES_MAX } from '@relevo/schema/limits';
 import { withRetries } from '@relevo/services/core/failover-retries';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import type { HttpDoorDeps } from '../call.ts';
-import { HttpError, problemOf } from '../problems.ts';
-import type { Requests } from '../requests.ts';
+import { HttpError, toProblemDetails } from '../problems.ts';
+import type { RequestPipeline } from '../requests.ts';
 import { registryHandlers } from './registry-handlers.ts';
-import { inputOf } from './registry-inputs.ts';
+import { parseRegistryInput } from './registry-inputs.ts';
 
 const MEDIA_TYPE = 'application/vnd.schemaregistry.v1+json';
 /** Limit for a request body. It is above the schema limit, as quoting in JSON enlarges a schema. */
@@ -35,11 +35,11 @@ const PREFIXES = [
 export function addRegistryRoutes(
   app: FastifyInstance,
   deps: HttpDoorDeps,
-  requests: Requests,
+  requests: RequestPipeline,
   originOf: (request: FastifyRequest) => Origin,
 ): void {
   const errorHandler = (error: unknown, _: FastifyRequest, reply: FastifyReply): void => {
-    const problem = problemOf(error, deps.logger);
+    const problem = toProblemDetails(error, deps.logger);
     const isKnown = error instanceof RegistryError;
     // Clients read 409 as "incompatible schema", so other conflicts are reported as 422.
     const status = isKnown
@@ -60,7 +60,7 @@ export function addRegistryRoutes(
       MEDIA_TYPE,
       BODY_BYTES_MAX,
       async (request, { caller, body, signal }) => {
-        const input = inputOf(request, body);
+        const input = parseRegistryInput(request, body);
         const attempt = (): Promise<unknown> => handle(caller, input);
         // Only GET and POST are retried. A repeated DELETE of "latest" would remove another
         // version, and a repeated PUT could undo a later one.

@@ -1,6 +1,6 @@
 /** Types and schemas that the inter-broker calls of several services share. */
 import type { CallHold, Principal } from '@relevo/base/ports';
-import type { Arrival } from '../../lifecycle/change-order.ts';
+import type { RequestArrival } from '../../lifecycle/change-order.ts';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import {
   array,
@@ -40,13 +40,13 @@ export interface Caller extends Partial<CallHold> {
    * Tells when an admin request arrived, and whether its client still waits, so that a delayed
    * request cannot undo a later change. This field is not sent to other brokers.
    */
-  readonly arrival?: (() => Arrival) | undefined;
+  readonly arrival?: (() => RequestArrival) | undefined;
 }
 
-export const ADDRESS: Fields<PartitionAddress> = { topicId: string, partition: number };
-export const REFUSAL: Fields<Refusal> = { code: errorCode, message: string };
+export const ADDRESS_SCHEMA: Fields<PartitionAddress> = { topicId: string, partition: number };
+export const REFUSAL_SCHEMA: Fields<Refusal> = { code: errorCode, message: string };
 
-export const PRINCIPAL: Schema<Principal> = union(
+export const PRINCIPAL_SCHEMA: Schema<Principal> = union(
   object({ kind: oneOf('anonymous') }),
   object({ kind: oneOf('node'), nodeId: number }),
   object({
@@ -60,8 +60,8 @@ export const PRINCIPAL: Schema<Principal> = union(
 /**
  * The schema of a `Caller` in calls between brokers, and in Kafka requests that the proxy forwards.
  */
-export const CALLER: Schema<Caller> = object({
-  principal: PRINCIPAL,
+export const CALLER_SCHEMA: Schema<Caller> = object({
+  principal: PRINCIPAL_SCHEMA,
   listener: string,
   address: string,
   host: optional(string),

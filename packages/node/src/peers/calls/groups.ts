@@ -15,7 +15,7 @@ import type {
 import type { ResponseOf } from '@relevo/coordination/shard';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import type { ReaderProblem } from '@relevo/domain/reader-report';
-import { CALLER, REFUSAL } from './common.ts';
+import { CALLER_SCHEMA, REFUSAL_SCHEMA } from './common.ts';
 import type { Caller } from './common.ts';
 import {
   array,
@@ -28,9 +28,9 @@ import {
   optional,
   string,
 } from './schema.ts';
-import type { Call, Fields, Stream } from './schema.ts';
+import type { CallDefinition, Fields, StreamDefinition } from './schema.ts';
 import { callByKind } from './shard-call.ts';
-import type { KindRequest, Kinds, ShardCall } from './shard-call.ts';
+import type { KindRequest, SchemasByCallKind, ShardCall } from './shard-call.ts';
 
 /**
  * A heartbeat or a commit on a group member's stream to its coordinator. The first call names the
@@ -60,7 +60,7 @@ export interface MemberAnswer {
   readonly error?: { readonly code: ErrorCode; readonly message: string };
 }
 
-export const COMMITTED_OFFSET: Fields<CommittedOffset> = {
+export const COMMITTED_OFFSET_SCHEMA: Fields<CommittedOffset> = {
   topic: string,
   partition: number,
   offset: number,
@@ -68,7 +68,7 @@ export const COMMITTED_OFFSET: Fields<CommittedOffset> = {
   metadata: string,
 };
 
-export const READER_PROBLEM: Fields<ReaderProblem> = {
+export const READER_PROBLEM_SCHEMA: Fields<ReaderProblem> = {
   cause: string,
   forMs: number,
   call: optional(string),
@@ -80,7 +80,7 @@ export const READER_PROBLEM: Fields<ReaderProblem> = {
 const report = optional(
   object({
     oldestUnfinishedMs: number,
-    problems: array(object(READER_PROBLEM)),
+    problems: array(object(READER_PROBLEM_SCHEMA)),
     isPaused: boolean,
     pausedPartitions: array(string),
   }),
@@ -91,12 +91,12 @@ const claim = { ...group, ...member, instanceId: optional(string) };
 const caller = object({ clientId: string, host: string });
 const topics = array(object({ topic: string, partitions: array(number) }));
 const assignment = array(object({ topicId: string, topic: string, partitions: array(number) }));
-const refusals = array(object({ topic: string, partition: number, ...REFUSAL }));
+const refusals = array(object({ topic: string, partition: number, ...REFUSAL_SCHEMA }));
 const commit = {
   ...claim,
   retentionMs: optional(number),
   offsets: array(
-    object({ ...COMMITTED_OFFSET, topicId: optional(string), canBeMark: optional(boolean) }),
+    object({ ...COMMITTED_OFFSET_SCHEMA, topicId: optional(string), canBeMark: optional(boolean) }),
   ),
 };
 const session = {
@@ -161,7 +161,7 @@ const rebalance = object({
  * The kinds of group calls that any broker forwards to the coordinator. Members of consumer groups
  * call their coordinator directly.
  */
-export type PassedOnCall = (typeof PASSED_ON)[number];
+export type ForwardedGroupCall = (typeof PASSED_ON)[number];
 
 const PASSED_ON = [
   'commitOffsets',
@@ -176,78 +176,81 @@ const PASSED_ON = [
   'unlockShareGroup',
 ] as const;
 
-export const isPassedOn = (kind: string): kind is PassedOnCall =>
+export const isForwardedGroupCall = (kind: string): kind is ForwardedGroupCall =>
   PASSED_ON.some((one) => one === kind);
 
-type PassedOnCalls = Pick<GroupCalls, PassedOnCall>;
-export type PassedOnRequest = KindRequest<PassedOnCalls>;
-export type PassedOnResponse = ResponseOf<PassedOnCalls>;
+type PassedOnCalls = Pick<GroupCalls, ForwardedGroupCall>;
+export type ForwardedGroupRequest = KindRequest<PassedOnCalls>;
+export type ForwardedGroupResponse = ResponseOf<PassedOnCalls>;
 
-export const CALL_GROUP: Call<PassedOnRequest, PassedOnResponse> = callByKind('callGroup', {
-  commitOffsets: [object(commit), refusals],
-  deleteGroup: [object(group), nothing],
-  deleteOffsets: [object({ ...group, topics }), refusals],
-  describeGroup: [
-    object(group),
-    object({
-      ...summary,
-      epoch: number,
-      assignor: string,
-      members: array(consumer),
-      partitions: array(partition),
-      rebalances: array(rebalance),
-    }),
-  ],
-  fetchOffsets: [
-    object({
-      ...claim,
-      requireStable: optional(boolean),
-      marksPermanent: optional(boolean),
-      topics: optional(topics),
-    }),
-    array(object({ ...COMMITTED_OFFSET, isUnstable: optional(boolean) })),
-  ],
-  removeMember: [
-    object({ ...group, memberId: optional(string), instanceId: optional(string) }),
-    nothing,
-  ],
-  shareHeartbeat: [
-    object({
-      ...group,
-      ...member,
-      rack: optional(string),
-      topics: optional(array(string)),
-      caller,
-      report,
-    }),
-    object(session),
-  ],
-  describeShareGroup: [
-    object(group),
-    object({
-      ...group,
-      state: oneOf('Empty', 'Stable'),
-      epoch: number,
-      members: array(object({ ...anyMember, topics: array(string), assignment })),
-    }),
-  ],
-  lockShareGroup: [object({ ...group, topicIds: array(string) }), object({ exists: boolean })],
-  unlockShareGroup: [object({ ...group, deletes: boolean }), nothing],
-} satisfies Kinds<PassedOnCalls>);
+export const CALL_GROUP: CallDefinition<ForwardedGroupRequest, ForwardedGroupResponse> = callByKind(
+  'callGroup',
+  {
+    commitOffsets: [object(commit), refusals],
+    deleteGroup: [object(group), nothing],
+    deleteOffsets: [object({ ...group, topics }), refusals],
+    describeGroup: [
+      object(group),
+      object({
+        ...summary,
+        epoch: number,
+        assignor: string,
+        members: array(consumer),
+        partitions: array(partition),
+        rebalances: array(rebalance),
+      }),
+    ],
+    fetchOffsets: [
+      object({
+        ...claim,
+        requireStable: optional(boolean),
+        marksPermanent: optional(boolean),
+        topics: optional(topics),
+      }),
+      array(object({ ...COMMITTED_OFFSET_SCHEMA, isUnstable: optional(boolean) })),
+    ],
+    removeMember: [
+      object({ ...group, memberId: optional(string), instanceId: optional(string) }),
+      nothing,
+    ],
+    shareHeartbeat: [
+      object({
+        ...group,
+        ...member,
+        rack: optional(string),
+        topics: optional(array(string)),
+        caller,
+        report,
+      }),
+      object(session),
+    ],
+    describeShareGroup: [
+      object(group),
+      object({
+        ...group,
+        state: oneOf('Empty', 'Stable'),
+        epoch: number,
+        members: array(object({ ...anyMember, topics: array(string), assignment })),
+      }),
+    ],
+    lockShareGroup: [object({ ...group, topicIds: array(string) }), object({ exists: boolean })],
+    unlockShareGroup: [object({ ...group, deletes: boolean }), nothing],
+  } satisfies SchemasByCallKind<PassedOnCalls>,
+);
 
 /**
  * An RPC declaration without any calls, which the class `Coordinators` needs for the topic's name.
  * Requests to another broker's group coordinator are sent with `CALL_GROUP` instead.
  */
-export const GROUP_SHARDS: ShardCall<GroupCalls> = callByKind(GROUPS_TOPIC, {});
+export const GROUP_SHARD_CALL: ShardCall<GroupCalls> = callByKind(GROUPS_TOPIC, {});
 
-export const LIST_GROUPS: Call<undefined, readonly GroupSummary[]> = {
+export const LIST_GROUPS: CallDefinition<undefined, readonly GroupSummary[]> = {
   name: 'listGroups',
   request: nothing,
   response: array(object(summary)),
 };
 
-export const REDRIVE_COMMIT: Call<CommitInTransaction, readonly OffsetRefusal[]> = {
+export const REDRIVE_COMMIT: CallDefinition<CommitInTransaction, readonly OffsetRefusal[]> = {
   name: 'redrive.commit',
   request: object({
     ...commit,
@@ -271,9 +274,9 @@ const heartbeat = object({
 });
 const heartbeatAnswer = optional(object({ ...session, disconnectGraceMs: number, reason: string }));
 
-export const MEMBER: Stream<Caller, MemberCall, MemberAnswer> = {
+export const GROUP_MEMBER_STREAM: StreamDefinition<Caller, MemberCall, MemberAnswer> = {
   name: 'member',
-  head: CALLER,
+  head: CALLER_SCHEMA,
   request: object({
     correlationId: number,
     heartbeat: optional(heartbeat),
@@ -285,6 +288,6 @@ export const MEMBER: Stream<Caller, MemberCall, MemberAnswer> = {
     heartbeat: heartbeatAnswer,
     commit: optional(refusals),
     renewal: optional(array(heartbeatAnswer)),
-    error: optional(object(REFUSAL)),
+    error: optional(object(REFUSAL_SCHEMA)),
   }),
 };

@@ -3,7 +3,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { CommittedOffset } from '@relevo/coordination/groups/group-calls';
 import type { ReportedLag, TotalLag } from '@relevo/domain/group-lag';
 import type { DescribedBrokerSetting } from '../../config/setting-descriptions.ts';
-import { COMMITTED_OFFSET } from './groups.ts';
+import { COMMITTED_OFFSET_SCHEMA } from './groups.ts';
 import {
   array,
   boolean,
@@ -16,7 +16,7 @@ import {
   record,
   string,
 } from './schema.ts';
-import type { Call, Stream } from './schema.ts';
+import type { CallDefinition, StreamDefinition } from './schema.ts';
 
 export interface ClusterEvent {
   readonly kind: EventKind;
@@ -47,13 +47,13 @@ const EVENT_KINDS = [
 
 export type EventKind = (typeof EVENT_KINDS)[number];
 
-export interface Sample extends Traffic {
+export interface TrafficSample extends Traffic {
   readonly broker: number;
   readonly timeMs: number;
 }
 
-export interface Report {
-  readonly samples: readonly Sample[];
+export interface ActivityReport {
+  readonly samples: readonly TrafficSample[];
   readonly events: readonly ClusterEvent[];
 }
 
@@ -148,7 +148,7 @@ const event = object({
   count: number,
 });
 
-export const ACTIVITY: Stream<null, never, Report> = {
+export const ACTIVITY_STREAM: StreamDefinition<null, never, ActivityReport> = {
   name: 'activity',
   head: nothing,
   request: never,
@@ -159,13 +159,13 @@ export const ACTIVITY: Stream<null, never, Report> = {
  * Asks a broker for the offsets and sizes of its logs. The request lists the topics, or is empty
  * for all.
  */
-export const OVERVIEW_LOGS: Call<readonly string[], readonly TopicLogs[]> = {
+export const OVERVIEW_LOGS: CallDefinition<readonly string[], readonly TopicLogs[]> = {
   name: 'overview.logs',
   request: array(string),
   response: array(object([string, record(object([number, number, number, optional(boolean)]))])),
 };
 
-export const OVERVIEW_DISKS: Call<undefined, ResourceUse> = {
+export const OVERVIEW_DISKS: CallDefinition<undefined, ResourceUse> = {
   name: 'overview.disks',
   request: nothing,
   response: object({
@@ -184,7 +184,7 @@ const lag = { lag: number, maxLag: optional(number), lagMs: number };
  * Asks a broker for one group's current and past lag. Without a group name, the broker returns only
  * the current lag, but of all groups that it coordinates.
  */
-export const OVERVIEW_LAGS: Call<string | undefined, readonly GroupLag[]> = {
+export const OVERVIEW_LAGS: CallDefinition<string | undefined, readonly GroupLag[]> = {
   name: 'overview.lags',
   request: optional(string),
   response: array(
@@ -207,15 +207,15 @@ export const OVERVIEW_LAGS: Call<string | undefined, readonly GroupLag[]> = {
 /**
  * Asks a broker for the offsets that its groups have committed in the topic that the request names.
  */
-export const OVERVIEW_OFFSETS: Call<string, readonly GroupOffset[]> = {
+export const OVERVIEW_OFFSETS: CallDefinition<string, readonly GroupOffset[]> = {
   name: 'overview.offsets',
   request: string,
-  response: array(object({ ...COMMITTED_OFFSET, group: string })),
+  response: array(object({ ...COMMITTED_OFFSET_SCHEMA, group: string })),
 };
 
 const sourced = { source: oneOf('broker', 'cluster', 'default', 'file'), value: string };
 
-export const OVERVIEW_SETTINGS: Call<BrokerId, readonly DescribedBrokerSetting[]> = {
+export const OVERVIEW_SETTINGS: CallDefinition<BrokerId, readonly DescribedBrokerSetting[]> = {
   name: 'overview.settings',
   request: number,
   response: array(

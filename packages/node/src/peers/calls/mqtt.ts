@@ -8,7 +8,7 @@ import type {
   SessionState,
 } from '@relevo/coordination/mqtt/session-calls';
 import type { Caller } from './common.ts';
-import { CALLER, PRINCIPAL } from './common.ts';
+import { CALLER_SCHEMA, PRINCIPAL_SCHEMA } from './common.ts';
 import {
   array,
   boolean,
@@ -21,11 +21,11 @@ import {
   record,
   string,
 } from './schema.ts';
-import type { Call, Stream } from './schema.ts';
+import type { CallDefinition, StreamDefinition } from './schema.ts';
 import { shardCall } from './shard-call.ts';
 import type { ShardCall } from './shard-call.ts';
 
-export interface LoggedMessage extends Message, Source {
+export interface StoredMqttMessage extends MqttMessage, MqttMessageLocation {
   /**
    * The MQTT client id of the publisher; undefined if the message came through another protocol.
    */
@@ -35,7 +35,7 @@ export interface LoggedMessage extends Message, Source {
 }
 
 /** The topic, partition and offset at which an MQTT message is stored. */
-export interface Source {
+export interface MqttMessageLocation {
   readonly topic: string;
   /** The topic id and the partition number, joined by a slash. */
   readonly partition: string;
@@ -43,7 +43,7 @@ export interface Source {
   readonly timestampMs: number;
 }
 
-export interface ShareHead {
+export interface SharedSubscriptionHead {
   /** The name of the shared subscription: `$share/GROUP/filter`. */
   readonly name: string;
   readonly caller: Caller;
@@ -51,15 +51,15 @@ export interface ShareHead {
   readonly receiveMaximum: number;
 }
 
-export type Tags = readonly number[];
+export type DeliveryTags = readonly number[];
 
 /**
  * A batch of messages that an MQTT shared subscription sends to a member, each with a tag (a
  * number) by which the member acknowledges it. The first batch on a stream is empty.
  */
-export type Tagged = readonly (readonly [tag: number, message: LoggedMessage])[];
+export type TaggedMessages = readonly (readonly [tag: number, message: StoredMqttMessage])[];
 
-export interface Message {
+export interface MqttMessage {
   /** The MQTT topic name. */
   readonly name: string;
   readonly payload: Uint8Array;
@@ -134,11 +134,11 @@ const will = object({
   ...entry,
   name: string,
   delaySeconds: number,
-  principal: PRINCIPAL,
+  principal: PRINCIPAL_SCHEMA,
   host: optional(string),
 });
 
-export const SESSION_SHARDS: ShardCall<SessionCalls> = shardCall(SESSIONS_TOPIC, {
+export const MQTT_SESSION_SHARD_CALL: ShardCall<SessionCalls> = shardCall(SESSIONS_TOPIC, {
   admit: [
     object({ ...ofClient, user: string }),
     optional(object({ ...stored, ageMs: optional(number) })),
@@ -199,7 +199,7 @@ const page = {
   after: optional(string),
 };
 
-export const RETAINED_SHARDS: ShardCall<RetainedCalls> = shardCall(RETAINED_TOPIC, {
+export const MQTT_RETAINED_SHARD_CALL: ShardCall<RetainedCalls> = shardCall(RETAINED_TOPIC, {
   follow: [object({ topicId: string, ends: optional(offsets) }), optional(offsets)],
   unfollow: 'local',
   index: 'local',
@@ -210,19 +210,19 @@ export const RETAINED_SHARDS: ShardCall<RetainedCalls> = shardCall(RETAINED_TOPI
   count: [nothing, number],
 });
 
-export const MQTT_EVICT: Call<ConnectionId, void> = {
+export const MQTT_EVICT: CallDefinition<ConnectionId, void> = {
   name: 'mqtt.evict',
   request: connection,
   response: nothing,
 };
 
-export const MQTT_PROBE: Call<ConnectionId, 'open' | 'unsure' | 'closed'> = {
+export const MQTT_PROBE: CallDefinition<ConnectionId, 'open' | 'unsure' | 'closed'> = {
   name: 'mqtt.probe',
   request: connection,
   response: oneOf('open', 'unsure', 'closed'),
 };
 
-export const MQTT_INSPECT: Call<ConnectionId, SessionState | undefined> = {
+export const MQTT_INSPECT: CallDefinition<ConnectionId, SessionState | undefined> = {
   name: 'mqtt.inspect',
   request: connection,
   response: optional(object(session)),
@@ -245,9 +245,13 @@ const message = object({
   userProperties: optional(array(object([string, string]))),
 });
 
-export const MQTT_SHARE: Stream<ShareHead, Tags, Tagged> = {
+export const MQTT_SHARED_SUBSCRIPTION_STREAM: StreamDefinition<
+  SharedSubscriptionHead,
+  DeliveryTags,
+  TaggedMessages
+> = {
   name: 'mqtt.share',
-  head: object({ name: string, caller: CALLER, broker: number, receiveMaximum: number }),
+  head: object({ name: string, caller: CALLER_SCHEMA, broker: number, receiveMaximum: number }),
   request: array(number),
   response: array(object([number, message])),
 };

@@ -12,9 +12,9 @@ import type {
 } from '@relevo/coordination/shares/share-types';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import type { Caller } from './common.ts';
-import { ADDRESS, CALLER, REFUSAL } from './common.ts';
-import { READER_PROBLEM } from './groups.ts';
-import { RECORD } from './records.ts';
+import { ADDRESS_SCHEMA, CALLER_SCHEMA, REFUSAL_SCHEMA } from './common.ts';
+import { READER_PROBLEM_SCHEMA } from './groups.ts';
+import { RECORD_SCHEMA } from './records.ts';
 import {
   array,
   boolean,
@@ -27,8 +27,8 @@ import {
   string,
   union,
 } from './schema.ts';
-import type { Call, Stream } from './schema.ts';
-import { JOB_STATUS, SHARE_PARTITION } from './share-state.ts';
+import type { CallDefinition, StreamDefinition } from './schema.ts';
+import { JOB_STATUS_SCHEMA, SHARE_PARTITION_SCHEMA } from './share-state.ts';
 
 export interface ShareMember {
   readonly group: string;
@@ -119,7 +119,7 @@ export interface ShareQuery extends SharePartitionId {
   readonly offsets?: readonly number[];
 }
 
-export interface LeaderView {
+export interface ShareLeaderView {
   /** The share group's progress in the partition; undefined if the group has no state for it. */
   readonly figures?: Pick<
     SharePartitionDescription,
@@ -132,7 +132,7 @@ export interface LeaderView {
  * A forwarded request with the identity of its client, whom the forwarding broker has already
  * authorized. Brokers below `metadata.version` 7 do not send `caller`.
  */
-export type OfCaller<Request> = Request & { readonly caller: Caller | undefined };
+export type WithCaller<Request> = Request & { readonly caller: Caller | undefined };
 
 export interface SharePartitionDescription extends PartitionAddress {
   /** The offset of the first unfinished job. Delayed jobs count as unfinished. */
@@ -150,12 +150,12 @@ export interface SharePartitionDescription extends PartitionAddress {
   readonly stall?: (ShareStall & { readonly key: Uint8Array | undefined }) | undefined;
 }
 
-const at = object(ADDRESS);
+const at = object(ADDRESS_SCHEMA);
 const member = {
   group: string,
   member: string,
   canClaim: optional(boolean),
-  caller: optional(CALLER),
+  caller: optional(CALLER_SCHEMA),
 };
 const range = { firstOffset: number, lastOffset: number };
 const acquired = object({
@@ -167,8 +167,8 @@ const acquired = object({
   ranges: array(object({ ...range, deliveryCount: number })),
 });
 
-export const PROXY_ACQUIRE: Call<
-  { id: string; request: OfCaller<AcquireRequest> },
+export const PROXY_ACQUIRE: CallDefinition<
+  { id: string; request: WithCaller<AcquireRequest> },
   AcquireOutcome
 > = {
   name: 'proxy.acquire',
@@ -185,13 +185,13 @@ export const PROXY_ACQUIRE: Call<
     }),
   }),
   response: object({
-    partitions: array(union(acquired, object({ kind: oneOf('refused'), at, ...REFUSAL }))),
+    partitions: array(union(acquired, object({ kind: oneOf('refused'), at, ...REFUSAL_SCHEMA }))),
     lockDurationMs: number,
   }),
 };
 
 /** Cancels a `PROXY_ACQUIRE` call that waits for records. The request is the `id` of that call. */
-export const PROXY_CANCEL_ACQUIRE: Call<string, void> = {
+export const PROXY_CANCEL_ACQUIRE: CallDefinition<string, void> = {
   name: 'proxy.cancelAcquire',
   request: string,
   response: nothing,
@@ -206,33 +206,39 @@ const acknowledgement = union(
   object({ type: oneOf('postpone'), ...range, delayMs: number }),
 );
 
-export const PROXY_ACKNOWLEDGE: Call<OfCaller<AcknowledgeRequest>, Refusal | undefined> = {
+export const PROXY_ACKNOWLEDGE: CallDefinition<
+  WithCaller<AcknowledgeRequest>,
+  Refusal | undefined
+> = {
   name: 'proxy.acknowledge',
   request: object({ ...member, at, acknowledgements: array(acknowledgement) }),
-  response: optional(object(REFUSAL)),
+  response: optional(object(REFUSAL_SCHEMA)),
 };
 
-export const PROXY_RELEASE_ALL: Call<OfCaller<ShareMember>, void> = {
+export const PROXY_RELEASE_ALL: CallDefinition<WithCaller<ShareMember>, void> = {
   name: 'proxy.releaseAll',
   request: object(member),
   response: nothing,
 };
 
-export const APPEND_DEAD_LETTERS: Call<PartitionAddress & { readonly batch: Uint8Array }, null> = {
+export const APPEND_DEAD_LETTERS: CallDefinition<
+  PartitionAddress & { readonly batch: Uint8Array },
+  null
+> = {
   name: 'appendDeadLetters',
-  request: object({ ...ADDRESS, batch: bytes }),
+  request: object({ ...ADDRESS_SCHEMA, batch: bytes }),
   response: nothing,
 };
 
-export const LOAD_SHARES: Call<readonly SharePartitionId[], null> = {
+export const LOAD_SHARES: CallDefinition<readonly SharePartitionId[], null> = {
   name: 'loadShares',
-  request: array(object(SHARE_PARTITION)),
+  request: array(object(SHARE_PARTITION_SCHEMA)),
   response: nothing,
 };
 
-export const UNLOAD_SHARE: Call<SharePartitionId, null> = {
+export const UNLOAD_SHARE: CallDefinition<SharePartitionId, null> = {
   name: 'unloadShare',
-  request: object(SHARE_PARTITION),
+  request: object(SHARE_PARTITION_SCHEMA),
   response: nothing,
 };
 
@@ -246,10 +252,10 @@ const stall = object({
   key: optional(bytes),
 });
 
-export const INSPECT_SHARE: Call<ShareQuery, LeaderView> = {
+export const INSPECT_SHARE: CallDefinition<ShareQuery, ShareLeaderView> = {
   name: 'inspectShare',
   request: object({
-    ...SHARE_PARTITION,
+    ...SHARE_PARTITION_SCHEMA,
     offset: optional(number),
     limit: optional(number),
     from: optional(number),
@@ -267,7 +273,7 @@ export const INSPECT_SHARE: Call<ShareQuery, LeaderView> = {
         stall: optional(stall),
       }),
     ),
-    jobs: array(object({ ...JOB_STATUS, offset: number })),
+    jobs: array(object({ ...JOB_STATUS_SCHEMA, offset: number })),
   }),
 };
 
@@ -308,17 +314,21 @@ const lockedJobs = object({
   leaderEpoch: number,
   attempt: number,
   lockEndMs: number,
-  records: array(RECORD),
+  records: array(RECORD_SCHEMA),
 });
 
-export const QUEUES_WORK: Stream<Caller, ReceivedWorkRequest, ReceivedWorkResponse> = {
+export const QUEUE_WORKER_STREAM: StreamDefinition<
+  Caller,
+  ReceivedWorkRequest,
+  ReceivedWorkResponse
+> = {
   name: 'queues.work',
-  head: CALLER,
+  head: CALLER_SCHEMA,
   request: object({
     open: optional(open),
     clockMs: number,
     credits: array(object({ topic: number, change: number })),
-    acknowledgements: array(object({ id: number, action, ...ADDRESS, ...range })),
+    acknowledgements: array(object({ id: number, action, ...ADDRESS_SCHEMA, ...range })),
     stop: boolean,
     leave: boolean,
     claims: optional(array(claim)),
@@ -337,10 +347,10 @@ export const QUEUES_WORK: Stream<Caller, ReceivedWorkRequest, ReceivedWorkRespon
     takesClaims: optional(boolean),
     isUnordered: optional(boolean),
     claims: optional(array(object({ ...outcome, refused: array(object(outcome)) }))),
-    cancelled: optional(array(object({ ...ADDRESS, offset: number }))),
-    problems: optional(array(object(READER_PROBLEM))),
+    cancelled: optional(array(object({ ...ADDRESS_SCHEMA, offset: number }))),
+    problems: optional(array(object(READER_PROBLEM_SCHEMA))),
     leaders: optional(array(object({ topicId: string, partitions: array(newLeader) }))),
-    lost: optional(array(object({ ...ADDRESS, offset: number }))),
+    lost: optional(array(object({ ...ADDRESS_SCHEMA, offset: number }))),
     allowsRest: optional(boolean),
   }),
 };

@@ -2,16 +2,16 @@
 import type { PartitionAddress } from '@relevo/replicas/partition-io';
 import type {
   AppendAnswer,
-  Fetched,
+  LeaderFetchResult,
   LeaderAppend,
   LeaderFetch,
   LeaderLookUps,
   OffsetAnswer,
 } from '../leaders.ts';
-import { ADDRESS, CALLER, REFUSAL } from './common.ts';
+import { ADDRESS_SCHEMA, CALLER_SCHEMA, REFUSAL_SCHEMA } from './common.ts';
 import type { Caller } from './common.ts';
 import { array, boolean, bytes, number, object, oneOf, optional, string, union } from './schema.ts';
-import type { Call, Schema } from './schema.ts';
+import type { CallDefinition, Schema } from './schema.ts';
 
 export interface RecordHeader {
   readonly key: string;
@@ -32,7 +32,7 @@ export interface ConsumedRecord {
   readonly headers: readonly RecordHeader[];
 }
 
-export interface Deletion extends ClientPartition {
+export interface DeleteRecordsTarget extends ClientPartition {
   /** The first offset to keep; -1: the high watermark. */
   readonly before: number;
 }
@@ -48,7 +48,7 @@ export interface TopicRef {
   readonly topic?: string;
 }
 
-export const RECORD: Schema<ConsumedRecord> = object({
+export const RECORD_SCHEMA: Schema<ConsumedRecord> = object({
   partition: number,
   offset: number,
   leaderEpoch: number,
@@ -58,13 +58,13 @@ export const RECORD: Schema<ConsumedRecord> = object({
   headers: array(object({ key: string, value: optional(bytes) })),
 });
 
-const refused = { kind: oneOf('refused'), ...REFUSAL };
+const refused = { kind: oneOf('refused'), ...REFUSAL_SCHEMA };
 const upTo = oneOf('committed', 'stable');
 
-export const RELAY_APPEND: Call<LeaderAppend, AppendAnswer> = {
+export const RELAY_APPEND: CallDefinition<LeaderAppend, AppendAnswer> = {
   name: 'relay.append',
   request: object({
-    ...ADDRESS,
+    ...ADDRESS_SCHEMA,
     acks: number,
     timeoutMs: number,
     batch: bytes,
@@ -86,7 +86,7 @@ export const RELAY_APPEND: Call<LeaderAppend, AppendAnswer> = {
 };
 
 const position = object({
-  ...ADDRESS,
+  ...ADDRESS_SCHEMA,
   offset: number,
   lastEpoch: optional(number),
   maxBytes: number,
@@ -94,24 +94,24 @@ const position = object({
 });
 const aborted = array(object({ producerId: number, firstOffset: number, lastOffset: number }));
 
-export const RELAY_FETCH: Call<LeaderFetch, readonly Fetched[]> = {
+export const RELAY_FETCH: CallDefinition<LeaderFetch, readonly LeaderFetchResult[]> = {
   name: 'relay.fetch',
   request: object({ partitions: array(position), upTo, maxWaitMs: number, maxBytes: number }),
   response: array(
     union(
-      object({ kind: oneOf('records'), ...ADDRESS, batches: bytes, aborted }),
-      object({ kind: oneOf('diverging'), ...ADDRESS, endOffset: number }),
-      object({ ...refused, ...ADDRESS }),
+      object({ kind: oneOf('records'), ...ADDRESS_SCHEMA, batches: bytes, aborted }),
+      object({ kind: oneOf('diverging'), ...ADDRESS_SCHEMA, endOffset: number }),
+      object({ ...refused, ...ADDRESS_SCHEMA }),
     ),
   ),
 };
 
-export const RELAY_OFFSETS: Call<LeaderLookUps, readonly OffsetAnswer[]> = {
+export const RELAY_OFFSETS: CallDefinition<LeaderLookUps, readonly OffsetAnswer[]> = {
   name: 'relay.offsets',
   request: object({
     lookUps: array(
       object({
-        ...ADDRESS,
+        ...ADDRESS_SCHEMA,
         spec: union(number, oneOf('earliest', 'latest')),
         isHidden: optional(boolean),
         endOfEpoch: optional(number),
@@ -125,16 +125,19 @@ export const RELAY_OFFSETS: Call<LeaderLookUps, readonly OffsetAnswer[]> = {
 /**
  * Asks a leader to delete the records before an offset. The response is the new log start offset.
  */
-export const DELETE_RECORDS: Call<{ caller: Caller; deletion: Deletion }, number> = {
+export const DELETE_RECORDS: CallDefinition<
+  { caller: Caller; deletion: DeleteRecordsTarget },
+  number
+> = {
   name: 'deleteRecords',
   request: object({
-    caller: CALLER,
-    deletion: object({ ...ADDRESS, topic: optional(string), before: number }),
+    caller: CALLER_SCHEMA,
+    deletion: object({ ...ADDRESS_SCHEMA, topic: optional(string), before: number }),
   }),
   response: number,
 };
 
-export const AUDIT_APPEND: Call<{ readonly batch: Uint8Array }, object> = {
+export const AUDIT_APPEND: CallDefinition<{ readonly batch: Uint8Array }, object> = {
   name: 'audit.append',
   request: object({ batch: bytes }),
   response: object({}),

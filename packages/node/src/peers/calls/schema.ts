@@ -57,7 +57,7 @@ interface Checker<in out Value> extends AnySchema {
 type ValueOf<Of> = Of extends Checker<infer Value> ? Value : never;
 type ValuesOf<Of> = { readonly [Key in keyof Of]: ValueOf<Of[Key]> };
 
-export interface Call<Request, Response> {
+export interface CallDefinition<Request, Response> {
   readonly name: string;
   readonly request: Schema<Request>;
   readonly response: Schema<Response> | ((request: Request) => AnySchema);
@@ -66,7 +66,7 @@ export interface Call<Request, Response> {
 /**
  * Declares a stream between brokers. The broker that opens it sends `head` once, and then requests.
  */
-export interface Stream<Head, Request, Response> {
+export interface StreamDefinition<Head, Request, Response> {
   readonly name: string;
   readonly head: Schema<Head>;
   readonly request: Schema<Request>;
@@ -95,23 +95,27 @@ export function parseJson(
  * Returns `value` if it fits the schema, and throws MalformedMessage if not. `what` names the value
  * in the error.
  */
-export function checked<Value>(schema: AnySchema, value: unknown, what: string): Value {
+export function validateAgainstSchema<Value>(
+  schema: AnySchema,
+  value: unknown,
+  what: string,
+): Value {
   const fault = schema.validate(value);
   if (fault === undefined) return value as Value;
   throw new MalformedMessage(`${what}${fault}: check that the brokers' versions are compatible`);
 }
 
-export const checkedRequest = <Request, Response>(
-  { name, request }: Call<Request, Response>,
+export const validateCallRequest = <Request, Response>(
+  { name, request }: CallDefinition<Request, Response>,
   value: unknown,
-): Request => checked(request, value, `"${name}": request`);
+): Request => validateAgainstSchema(request, value, `"${name}": request`);
 
-export const checkedResponse = <Request, Response>(
-  { name, response }: Call<Request, Response>,
+export const validateCallResponse = <Request, Response>(
+  { name, response }: CallDefinition<Request, Response>,
   request: Request,
   value: unknown,
 ): Response =>
-  checked(
+  validateAgainstSchema(
     typeof response === 'function' ? response(request) : response,
     value,
     `"${name}": response`,

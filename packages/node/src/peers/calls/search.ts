@@ -1,13 +1,13 @@
 /** Declares the call with which a broker asks the leader of partitions to search their records. */
-import { CALLER } from './common.ts';
+import { CALLER_SCHEMA } from './common.ts';
 import type { Caller } from './common.ts';
 import type { ConsumedRecord } from './records.ts';
-import { RECORD } from './records.ts';
+import { RECORD_SCHEMA } from './records.ts';
 import { array, boolean, number, object, oneOf, optional, string } from './schema.ts';
-import type { Call } from './schema.ts';
+import type { CallDefinition } from './schema.ts';
 
 /** The conditions of a search. A record must meet all that are set. */
-export interface Filter {
+export interface SearchFilter {
   readonly key?: string | undefined;
   readonly header?: { readonly key: string; readonly value?: string | undefined } | undefined;
   readonly text?: string | undefined;
@@ -19,7 +19,7 @@ export interface Filter {
   readonly beforeMs?: number | undefined;
 }
 
-export interface Skipped {
+export interface SkippedRange {
   readonly partition: number;
   /** The search has skipped the offsets from `from` up to, but excluding, `to`. Both are absent if unknown. */
   readonly from?: number | undefined;
@@ -28,20 +28,20 @@ export interface Skipped {
   readonly detail: string;
 }
 
-export interface Covered extends OffsetRange {
+export interface SearchCoverage extends OffsetRange {
   readonly to: number;
   /** Describes an error that stopped the search of this offset range, or made it skip records. */
   readonly error?: string | undefined;
 }
 
-export interface LeaderSearch extends SearchRequest {
+export interface LeaderSearchRequest extends SearchRequest {
   readonly topic: string;
   readonly topicId: string;
 }
 
 export interface SearchRequest {
-  readonly filter: Filter;
-  readonly covered: readonly Covered[];
+  readonly filter: SearchFilter;
+  readonly covered: readonly SearchCoverage[];
   readonly limit: number;
   readonly budgetMs: number;
   /**
@@ -51,11 +51,11 @@ export interface SearchRequest {
   readonly decodeAs?: Caller | undefined;
 }
 
-export interface Found {
+export interface SearchResult {
   readonly records: ConsumedRecord[];
-  readonly covered: Covered[];
+  readonly covered: SearchCoverage[];
   /** The offset ranges that this request has skipped, and that the search will not return to. */
-  readonly skipped: Skipped[];
+  readonly skipped: SkippedRange[];
   scannedRecords: number;
   scannedBytes: number;
   celErrors: number;
@@ -92,7 +92,7 @@ const skipped = object({
   detail: string,
 });
 
-export const SEARCH: Call<LeaderSearch, Found> = {
+export const SEARCH_CALL: CallDefinition<LeaderSearchRequest, SearchResult> = {
   name: 'search.v2',
   request: object({
     topic: string,
@@ -101,10 +101,10 @@ export const SEARCH: Call<LeaderSearch, Found> = {
     covered,
     limit: number,
     budgetMs: number,
-    decodeAs: optional(CALLER),
+    decodeAs: optional(CALLER_SCHEMA),
   }),
   response: object({
-    records: array(RECORD),
+    records: array(RECORD_SCHEMA),
     covered,
     skipped: array(skipped),
     scannedRecords: number,
@@ -117,4 +117,7 @@ export const SEARCH: Call<LeaderSearch, Found> = {
 };
 
 /** The search call under its earlier name, which only brokers of version 0.1.0 use. */
-export const OLD_SEARCH: Call<LeaderSearch, Found> = { ...SEARCH, name: 'search' };
+export const LEGACY_SEARCH_CALL: CallDefinition<LeaderSearchRequest, SearchResult> = {
+  ...SEARCH_CALL,
+  name: 'search',
+};

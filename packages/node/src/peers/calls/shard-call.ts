@@ -2,13 +2,13 @@
 import { ApiError } from '@relevo/base/errors';
 import type { CallTable, ResponseOf } from '@relevo/coordination/shard';
 import { number, object, string } from './schema.ts';
-import type { AnySchema, Call, Schema } from './schema.ts';
+import type { AnySchema, CallDefinition, Schema } from './schema.ts';
 
 /**
  * The request and response schemas for each kind of call to a coordinator. `local` marks a kind
  * that only the coordinator's own broker calls.
  */
-export type Kinds<Calls extends CallTable<Calls>> = {
+export type SchemasByCallKind<Calls extends CallTable<Calls>> = {
   readonly [Kind in keyof Calls]:
     | readonly [request: Schema<Calls[Kind][0]>, response: Schema<Calls[Kind][1]>]
     | 'local';
@@ -24,14 +24,14 @@ export type ShardRequest<Calls extends CallTable<Calls>> = KindRequest<Calls> & 
 };
 
 /** Declares the inter-broker RPC to the coordinators of one internal topic. The RPC is named after that topic. */
-export type ShardCall<Calls extends CallTable<Calls>> = Call<
+export type ShardCall<Calls extends CallTable<Calls>> = CallDefinition<
   ShardRequest<Calls>,
   ResponseOf<Calls>
 >;
 
 export const shardCall = <Calls extends CallTable<Calls>>(
   topic: string,
-  kinds: Kinds<NoInfer<Calls>>,
+  kinds: SchemasByCallKind<NoInfer<Calls>>,
 ): ShardCall<Calls> => callByKind(topic, kinds, { partition: number });
 
 /**
@@ -42,7 +42,7 @@ export function callByKind<Request extends { readonly kind: PropertyKey }, Respo
   name: string,
   kinds: Readonly<Record<string, readonly [AnySchema, AnySchema] | 'local'>>,
   fields: Readonly<Record<string, AnySchema>> = {},
-): Call<Request, Response> {
+): CallDefinition<Request, Response> {
   const envelope = object({ ...fields, kind: string });
   const remote = new Map(
     Object.entries(kinds).flatMap(([kind, pair]) =>

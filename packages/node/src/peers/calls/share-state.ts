@@ -3,7 +3,7 @@ import type { ShareCalls, SharePartitionId } from '@relevo/coordination/shares/s
 import type { JobStatus } from '@relevo/coordination/shares/share-types';
 import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import { FINISHED_STATES } from '@relevo/domain/queue-headers';
-import { ADDRESS } from './common.ts';
+import { ADDRESS_SCHEMA } from './common.ts';
 import {
   array,
   boolean,
@@ -19,8 +19,11 @@ import type { Fields } from './schema.ts';
 import { shardCall } from './shard-call.ts';
 import type { ShardCall } from './shard-call.ts';
 
-export const SHARE_PARTITION: Fields<SharePartitionId> = { group: string, ...ADDRESS };
-export const JOB_STATUS: Fields<JobStatus> = {
+export const SHARE_PARTITION_SCHEMA: Fields<SharePartitionId> = {
+  group: string,
+  ...ADDRESS_SCHEMA,
+};
+export const JOB_STATUS_SCHEMA: Fields<JobStatus> = {
   state: oneOf('accepted', 'delayed', 'done', 'failed', 'held', 'unknown', 'waiting'),
   deliveryCount: number,
   isCancelled: optional(boolean),
@@ -34,7 +37,7 @@ export const JOB_STATUS: Fields<JobStatus> = {
   copy: optional(object({ offset: number, isCommitted: boolean })),
 };
 
-const opener = { ...SHARE_PARTITION, leaderEpoch: number, writerId: string };
+const opener = { ...SHARE_PARTITION_SCHEMA, leaderEpoch: number, writerId: string };
 const writer = { ...opener, stateEpoch: number };
 const range = object({
   state: oneOf('acquired', 'archiving', 'available'),
@@ -47,7 +50,7 @@ const state = {
   window: object({ startOffset: number, endOffset: number, ranges: array(range) }),
   claimants: optional(array(object({ memberId: string, sinceEpoch: number }))),
   deadLetters: optional(
-    object({ ...ADDRESS, producerId: number, sequence: number, offsets: array(number) }),
+    object({ ...ADDRESS_SCHEMA, producerId: number, sequence: number, offsets: array(number) }),
   ),
 };
 const pages = array(object({ page: number, jobs: bytes, delays: optional(bytes) }));
@@ -58,9 +61,9 @@ const event = object({
   deliveryCount: number,
   data: optional(bytes),
 });
-const starts = array(object({ ...ADDRESS, startOffset: number }));
+const starts = array(object({ ...ADDRESS_SCHEMA, startOffset: number }));
 
-export const SHARE_SHARDS: ShardCall<ShareCalls> = shardCall(SHARE_STATE_TOPIC, {
+export const SHARE_SHARD_CALL: ShardCall<ShareCalls> = shardCall(SHARE_STATE_TOPIC, {
   open: [
     object({ ...opener, startOffset: optional(number) }),
     object({
@@ -88,8 +91,8 @@ export const SHARE_SHARDS: ShardCall<ShareCalls> = shardCall(SHARE_STATE_TOPIC, 
   ],
   check: [object(writer), nothing],
   histories: [
-    object({ ...SHARE_PARTITION, offsets: array(number) }),
-    array(object({ ...JOB_STATUS, firstError: optional(string), isRejected: boolean })),
+    object({ ...SHARE_PARTITION_SCHEMA, offsets: array(number) }),
+    array(object({ ...JOB_STATUS_SCHEMA, firstError: optional(string), isRejected: boolean })),
   ],
   admitCancellation: [object({ group: string }), nothing],
   failed: [
@@ -101,7 +104,7 @@ export const SHARE_SHARDS: ShardCall<ShareCalls> = shardCall(SHARE_STATE_TOPIC, 
       only: optional(object({ partition: number, state: oneOf(...FINISHED_STATES), from: number })),
     }),
     object({
-      jobs: array(object({ ...ADDRESS, offset: number, attempts: number, error: string })),
+      jobs: array(object({ ...ADDRESS_SCHEMA, offset: number, attempts: number, error: string })),
       total: number,
     }),
   ],

@@ -6,7 +6,7 @@ import type {
   PartitionAddress,
   TransactionMarker,
 } from '@relevo/replicas/partition-io';
-import { ADDRESS } from './common.ts';
+import { ADDRESS_SCHEMA } from './common.ts';
 import {
   array,
   boolean,
@@ -18,7 +18,7 @@ import {
   string,
   union,
 } from './schema.ts';
-import type { Call } from './schema.ts';
+import type { CallDefinition } from './schema.ts';
 import { shardCall } from './shard-call.ts';
 import type { ShardCall } from './shard-call.ts';
 
@@ -29,7 +29,7 @@ export interface NamedPartition {
 
 export interface PartitionProducer extends KnownProducer, NamedPartition {}
 
-export interface HangingFilter {
+export interface HangingTransactionFilter {
   /** The topic to search for hanging transactions; undefined for all topics. */
   readonly topic: string | undefined;
   readonly minOpenMs: number;
@@ -43,7 +43,7 @@ export type HangingTransaction = NamedPartition &
   );
 
 /** A transaction coordinator's request to a partition leader to write a marker. */
-export interface OrderedMarker extends PartitionAddress {
+export interface WriteMarkerRequest extends PartitionAddress {
   readonly leaderEpoch: number;
   /** Increases with each transaction within a coordinator epoch, so the leader can detect a delayed duplicate. */
   readonly orderId: number;
@@ -70,7 +70,7 @@ const description = object({
   topics: array(object({ topic: string, partitions: array(number) })),
 });
 
-export const TRANSACTION_SHARDS: ShardCall<TransactionCalls> = shardCall(TRANSACTIONS_TOPIC, {
+export const TRANSACTION_SHARD_CALL: ShardCall<TransactionCalls> = shardCall(TRANSACTIONS_TOPIC, {
   initProducer: [
     object({
       ...id,
@@ -84,7 +84,7 @@ export const TRANSACTION_SHARDS: ShardCall<TransactionCalls> = shardCall(TRANSAC
     object({
       ...id,
       ...producer,
-      partitions: array(object(ADDRESS)),
+      partitions: array(object(ADDRESS_SCHEMA)),
       verifyOnly: boolean,
       version: number,
     }),
@@ -109,10 +109,10 @@ export const TRANSACTION_SHARDS: ShardCall<TransactionCalls> = shardCall(TRANSAC
   markersWritten: 'local',
 });
 
-export const WRITE_MARKER: Call<OrderedMarker, void> = {
+export const WRITE_MARKER: CallDefinition<WriteMarkerRequest, void> = {
   name: 'writeMarker',
   request: object({
-    ...ADDRESS,
+    ...ADDRESS_SCHEMA,
     leaderEpoch: number,
     orderId: number,
     marker: object({ ...producer, result, coordinatorEpoch: number, transactionVersion: number }),
@@ -130,19 +130,25 @@ const partitionProducer = object({
   transaction: optional(object({ firstOffset: number, startedMs: number })),
 });
 
-export const DESCRIBE_PRODUCERS: Call<readonly NamedPartition[], readonly PartitionProducer[]> = {
+export const DESCRIBE_PRODUCERS: CallDefinition<
+  readonly NamedPartition[],
+  readonly PartitionProducer[]
+> = {
   name: 'describeProducers',
   request: array(object(named)),
   response: array(partitionProducer),
 };
 
-export const FIND_HANGING: Call<HangingFilter, readonly PartitionProducer[]> = {
+export const FIND_HANGING_TRANSACTIONS: CallDefinition<
+  HangingTransactionFilter,
+  readonly PartitionProducer[]
+> = {
   name: 'findHanging',
   request: object({ topic: optional(string), minOpenMs: number }),
   response: array(partitionProducer),
 };
 
-export const ABORT_HANGING: Call<HangingTransaction, PartitionProducer> = {
+export const ABORT_HANGING_TRANSACTION: CallDefinition<HangingTransaction, PartitionProducer> = {
   name: 'abortHanging',
   request: union(object({ ...named, firstOffset: number }), object({ ...named, ...producer })),
   response: partitionProducer,

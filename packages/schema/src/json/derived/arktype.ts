@@ -2,9 +2,9 @@
 import { exactJsonText } from '../../exact-json.ts';
 import type { JsonObject } from '../../exact-json.ts';
 import { ALL_TYPES, ANY } from '../node.ts';
-import type { Node } from '../node.ts';
+import type { SchemaNode } from '../node.ts';
 import { closableObjects } from './closed-form.ts';
-import { noteDefault } from './defaults.ts';
+import { markComputedDefault } from './defaults.ts';
 import { addNote, allowUndefined } from './notes.ts';
 import { notJson } from './refusals.ts';
 
@@ -52,7 +52,7 @@ export const ARKTYPE_CORRECTIONS: Record<string, unknown> = {
  * Removes the empty `properties` that ArkType 3 emits for the type `object`. Otherwise we would add
  * `additionalProperties: false` to it later, and only `{}` would be valid.
  */
-export function withOpenObjects(root: Node): string {
+export function withOpenObjects(root: SchemaNode): string {
   for (const { raw, properties } of closableObjects(root)) {
     if (properties.size > 0 || 'patternProperties' in raw) continue;
     delete raw['properties'];
@@ -61,7 +61,7 @@ export function withOpenObjects(root: Node): string {
   return exactJsonText(root.raw);
 }
 
-export function noteArkType(type: ArkType, nodes: Iterable<Node>): void {
+export function noteArkType(type: ArkType, nodes: Iterable<SchemaNode>): void {
   const { in: input } = type;
   const keywords = new Map(input.select('pattern').map(({ rule, meta }) => [rule, meta.keyword]));
   const structures = input.select('structure');
@@ -79,7 +79,7 @@ export function noteArkType(type: ArkType, nodes: Iterable<Node>): void {
       const defaults = new Set(
         alike.filter((each) => each.key === key).map((each) => each.default),
       );
-      if (defaults.size === 1) noteDefault(raw, key, [...defaults][0]);
+      if (defaults.size === 1) markComputedDefault(raw, key, [...defaults][0]);
     }
     for (const { props } of structures.filter(isThis)) {
       for (const { key, required, value } of props) {

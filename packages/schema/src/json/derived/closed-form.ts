@@ -5,9 +5,9 @@
  */
 import { exactJsonText, isJsonObject } from '../../exact-json.ts';
 import type { Json, JsonObject } from '../../exact-json.ts';
-import { Budget, BudgetError } from '../budget.ts';
+import { WorkBudget, BudgetError } from '../budget.ts';
 import { NEVER, TYPES, conjunctsOf } from '../node.ts';
-import type { Node } from '../node.ts';
+import type { SchemaNode } from '../node.ts';
 
 /** Matches the JSON Schema keywords that restrict which objects are valid, unlike `title` or `description`. */
 const RULE =
@@ -15,7 +15,7 @@ const RULE =
 const MERGEABLE = ['type', 'properties', 'required', 'additionalProperties'];
 
 /** Adds `additionalProperties: false` to a schema's objects. The changed JSON is in the returned node's `raw`. */
-export function closedForm(text: string, compile: (text: string) => Node): Node {
+export function closedForm(text: string, compile: (text: string) => SchemaNode): SchemaNode {
   const given = compile(text);
   for (const { raw } of reachable([given])) {
     // Remove defaults. One like `Date.now()` would change the schema's text, and so register a new
@@ -31,9 +31,9 @@ export function closedForm(text: string, compile: (text: string) => Node): Node 
 }
 
 /** Finds the objects that can get `additionalProperties: false`: those not combined with others, as by `allOf`. */
-export function closableObjects(root: Node): Node[] {
+export function closableObjects(root: SchemaNode): SchemaNode[] {
   const all = [...reachable([root])];
-  const isShared = (node: Node): boolean =>
+  const isShared = (node: SchemaNode): boolean =>
     node.not !== undefined ||
     node.condition !== undefined ||
     node.allOf.length + node.unions.length + Number('properties' in node.raw) > 1;
@@ -43,7 +43,7 @@ export function closableObjects(root: Node): Node[] {
   );
 }
 
-export function reachable(from: readonly Node[], budget?: Budget): Set<Node> {
+export function reachable(from: readonly SchemaNode[], budget?: WorkBudget): Set<SchemaNode> {
   const all = new Set(from);
   for (const node of all) {
     const parts = [
@@ -66,8 +66,8 @@ const isEmpty = (schema: Json | undefined): boolean =>
 const isNever = (schema: Json): boolean => isJsonObject(schema) && isEmpty(schema['not']);
 
 /** Merges each `allOf` of objects into one object. If the copying exceeds the work budget, none is merged. */
-function withMergedIntersections(root: Node): string {
-  const budget = new Budget();
+function withMergedIntersections(root: SchemaNode): string {
+  const budget = new WorkBudget();
   const merges = new Map<Json, JsonObject>();
   const copy = (value: Json): Json => {
     budget.spend(typeof value === 'string' ? 4 * value.length : 20);
@@ -93,8 +93,12 @@ function withMergedIntersections(root: Node): string {
 }
 
 /** One schema for the values that match all `nodes`, if these are objects or unions of objects. */
-function merged(nodes: readonly Node[], origin: Node, budget: Budget): JsonObject | undefined {
-  const rulesOf = ({ raw }: Node): string[] => {
+function merged(
+  nodes: readonly SchemaNode[],
+  origin: SchemaNode,
+  budget: WorkBudget,
+): JsonObject | undefined {
+  const rulesOf = ({ raw }: SchemaNode): string[] => {
     const keywords = Object.keys(raw);
     budget.spend(20 + 5 * keywords.length);
     return keywords.filter((keyword) => RULE.test(keyword));
@@ -104,7 +108,7 @@ function merged(nodes: readonly Node[], origin: Node, budget: Budget): JsonObjec
     const inside = reachable(node.allOf, budget);
     if (inside.has(origin) || inside.has(node)) return undefined;
   }
-  const inner = (some: readonly Node[]): JsonObject | undefined => {
+  const inner = (some: readonly SchemaNode[]): JsonObject | undefined => {
     budget.enter(5);
     const result = merged(some, origin, budget);
     budget.leave(5);
@@ -117,8 +121,8 @@ function merged(nodes: readonly Node[], origin: Node, budget: Budget): JsonObjec
     const branches = union.branches.map((branch) => inner(parts.with(at, branch)));
     return branches.every((each) => each !== undefined) ? { [union.keyword]: branches } : undefined;
   }
-  const isLoose = ({ raw }: Node): boolean => isEmpty(raw['additionalProperties']);
-  const isPlain = (part: Node): boolean =>
+  const isLoose = ({ raw }: SchemaNode): boolean => isEmpty(raw['additionalProperties']);
+  const isPlain = (part: SchemaNode): boolean =>
     part.types === TYPES.object &&
     'properties' in part.raw &&
     rulesOf(part).every((keyword) => MERGEABLE.includes(keyword)) &&

@@ -1,7 +1,7 @@
 /** Detects computed defaults, such as `() => Date.now()`, by calling them. Schema libraries do not mark them. */
 import type { JsonObject } from '../../exact-json.ts';
 import { asJson, attempt } from '../parts/part.ts';
-import { same } from '../same.ts';
+import { isDeepEqual } from '../same.ts';
 import { addNote } from './notes.ts';
 
 const PRESENT_MS = 5_000;
@@ -12,10 +12,10 @@ const PRESENT_MS = 5_000;
 const PAST_MS = Date.UTC(2025, 0);
 
 /** Marks the property `name` as computed if its default `make` is a function that varies or returns the time. */
-export function noteDefault(object: JsonObject, name: string, make: unknown): void {
+export function markComputedDefault(object: JsonObject, name: string, make: unknown): void {
   if (typeof make !== 'function') return;
   const [first, second] = [0, 1].map(() => attempt(() => asJson(make()), undefined));
-  if (!same(first, second) || isPresent(first)) addNote(object, 'computed', name);
+  if (!isDeepEqual(first, second) || isPresent(first)) addNote(object, 'computed', name);
 }
 
 function isPresent(value: unknown): boolean {

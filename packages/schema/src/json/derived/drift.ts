@@ -2,8 +2,8 @@
  * Versions of a schema library emit different JSON Schemas for the same definition. This file
  * removes the reader's constraints that differ from the writer's only for that reason.
  */
-import type { Budget } from '../budget.ts';
-import { NEVER, Node, TYPES } from '../node.ts';
+import type { WorkBudget } from '../budget.ts';
+import { NEVER, SchemaNode, TYPES } from '../node.ts';
 import { formatsOf } from './formats.ts';
 import { notesOf } from './notes.ts';
 
@@ -31,14 +31,14 @@ const SAMPLES = new Map([
  * This copies `reader` without the constraints that differ from the writer's only for that reason.
  * `lacksNotes` is true if either schema is from an older SDK that wrote no `relevo:` annotations.
  */
-export function withoutDrift(
-  reader: Node,
-  written: readonly Node[],
+export function normalizeDerivedSchema(
+  reader: SchemaNode,
+  written: readonly SchemaNode[],
   lacksNotes: boolean,
-  budget: Budget,
-): Node {
+  budget: WorkBudget,
+): SchemaNode {
   budget.spend(10 + reader.allOf.length);
-  const result = Object.assign(new Node(), reader);
+  const result = Object.assign(new SchemaNode(), reader);
   // Ignore `format` beside a pattern: it is only a label, which varies between library versions.
   if ([reader, ...reader.allOf].some(({ pattern }) => pattern)) result.format = undefined;
   if (reader.pattern && written.some((part) => hasFormatOf(reader, part, budget)))
@@ -72,7 +72,7 @@ export function withoutDrift(
   result.bounds = reader.bounds.filter(
     ({ keyword, side }) => !varies.has(keyword) || stated.some((each) => each.side === side),
   );
-  const isTupleWithoutLength = ({ raw, prefixItems, items }: Node): boolean =>
+  const isTupleWithoutLength = ({ raw, prefixItems, items }: SchemaNode): boolean =>
     Array.isArray(raw['items']) &&
     prefixItems.length === reader.prefixItems.length &&
     items !== NEVER;
@@ -83,7 +83,7 @@ export function withoutDrift(
 }
 
 /** Whether both schemas check the same string format, such as datetime, and the reader's is no stricter. */
-function hasFormatOf(reader: Node, writer: Node, budget: Budget): boolean {
+function hasFormatOf(reader: SchemaNode, writer: SchemaNode, budget: WorkBudget): boolean {
   if (writer.pattern?.source === reader.pattern?.source) return true;
   const written = formatsOf(writer, budget);
   const format = formatsOf(reader, budget).find((each) => written.includes(each));

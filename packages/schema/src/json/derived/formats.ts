@@ -1,6 +1,6 @@
 /** Recognizes the regexes that zod, Valibot and ArkType generate for string formats such as email or UUID. */
-import type { Budget } from '../budget.ts';
-import type { Node } from '../node.ts';
+import type { WorkBudget } from '../budget.ts';
+import type { SchemaNode } from '../node.ts';
 import { notesOf } from './notes.ts';
 
 /**
@@ -56,7 +56,7 @@ const DIGESTS = Object.entries({
 const DATETIME = /^\^\(\?:\(\?:\\d\\d\[2468\]\[048\]\|[^T]{150,250}T\(\?:\(\?:\[01\]/;
 const TIME = '^(?:[01]\\d|2[0-3]):[0-5]\\d(?::[0-5]\\d(?:\\.\\d+)?)?$';
 
-export function formatsOf({ raw, pattern }: Node, budget: Budget): string[] {
+export function formatsOf({ raw, pattern }: SchemaNode, budget: WorkBudget): string[] {
   if (pattern === undefined) return [];
   const { source } = pattern;
   budget.spend(50 + 3 * source.length);

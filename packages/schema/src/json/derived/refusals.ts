@@ -5,7 +5,7 @@ export const ASYNC =
   'the schema of a topic must be synchronous; do asynchronous checks before sending, or in the handler';
 
 /** For each schema library, the advice in the error about a value with an undeclared property. */
-export const UNDECLARED: Record<string, string> = {
+export const UNDECLARED_PROPERTY_ADVICE: Record<string, string> = {
   arktype:
     "declare it, keep undeclared properties with '[string]': 'unknown', or drop them with '+': 'delete'",
   valibot:

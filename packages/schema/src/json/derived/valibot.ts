@@ -1,7 +1,7 @@
 /** Configures Valibot's JSON Schema converter, which by default throws for rules that JSON Schema cannot express. */
 import { types } from 'node:util';
 import type { JsonObject } from '../../exact-json.ts';
-import { noteDefault } from './defaults.ts';
+import { markComputedDefault } from './defaults.ts';
 import { addNote, allowUndefined } from './notes.ts';
 import { notJson } from './refusals.ts';
 
@@ -48,7 +48,7 @@ export const VALIBOT_OPTIONS: Record<string, unknown> = {
       addNote(json, 'varies', 'oneOf');
     }
     for (const [name, entry] of Object.entries(entries)) {
-      noteDefault(json, name, entry.default);
+      markComputedDefault(json, name, entry.default);
       if ([json['required']].flat().includes(name) && takesUndefined(entry))
         allowUndefined(json, name);
     }

@@ -7,17 +7,17 @@ import { SchemaError } from '../../schema.ts';
 import type { Finding } from '../../schema.ts';
 import { incompatibilities } from '../compatibility.ts';
 import { compile } from '../compile.ts';
-import type { Node } from '../node.ts';
+import type { SchemaNode } from '../node.ts';
 import { compilePattern } from '../pattern.ts';
 import { closableObjects, closedForm } from './closed-form.ts';
-import { withoutDrift } from './drift.ts';
+import { normalizeDerivedSchema } from './drift.ts';
 import { digestOf } from './formats.ts';
 import { notesOf } from './notes.ts';
 
 export const isDerived = (text: string): boolean => text.includes('relevo:library=');
 
 /** Lists why `reader` cannot read all that `writer` can write. `drops` lets it strip unknown properties. */
-export function compareVersions(reader: Node, writer: Node, drops = true): Finding[] {
+export function compareVersions(reader: SchemaNode, writer: SchemaNode, drops = true): Finding[] {
   const library = libraryOf(reader);
   const unnoted = [reader, writer].filter((root) => libraryOf(root) === undefined);
   if (unnoted.length === 2) return incompatibilities(reader, writer);
@@ -27,7 +27,7 @@ export function compareVersions(reader: Node, writer: Node, drops = true): Findi
     drops: drops && library !== undefined,
     takesFirstBranch: library !== undefined && library !== 'arktype',
     adapt: (node, written, budget) =>
-      library || lacksNotes ? withoutDrift(node, written, lacksNotes, budget) : node,
+      library || lacksNotes ? normalizeDerivedSchema(node, written, lacksNotes, budget) : node,
   });
 }
 
@@ -47,7 +47,7 @@ export function versionOfDefinition<Version extends { readonly text: string }>(
     return root ? [{ version, root }] : [];
   });
   const [plain] = notesOf(own.raw, 'plain');
-  const reads = (reader: Node, writer: Node): boolean =>
+  const reads = (reader: SchemaNode, writer: SchemaNode): boolean =>
     compareVersions(reader, writer, false).length === 0;
   // Several versions may match. Prefer the one that an older Relevo SDK would have registered: a
   // key's bytes include the schema id, so another id would move keys to other partitions.
@@ -57,23 +57,24 @@ export function versionOfDefinition<Version extends { readonly text: string }>(
   return found?.version;
 }
 
-export const plainDigestOf = ({ raw }: Node): string =>
+export const plainDigestOf = ({ raw }: SchemaNode): string =>
   digestOf(exactJsonText(raw, { sorted: true }));
 
-const libraryOf = ({ raw }: Node): string | undefined => notesOf(raw, 'library')[0];
+const libraryOf = ({ raw }: SchemaNode): string | undefined => notesOf(raw, 'library')[0];
 
 /** Guesses whether an older Relevo SDK generated this schema: it is draft 7 and forbids additional properties. */
-const seemsDerived = (root: Node): boolean =>
+const seemsDerived = (root: SchemaNode): boolean =>
   root.raw['$schema'] === 'http://json-schema.org/draft-07/schema#' &&
   closableObjects(root).length === 0;
 
 /** Adds `additionalProperties: false` to the objects in `allOf` intersections, which older Relevo SDKs skipped. */
-const reclosed = ({ raw }: Node): Node | undefined =>
+const reclosed = ({ raw }: SchemaNode): SchemaNode | undefined =>
   unlessInvalid(() => rootOf(exactJsonText(closedForm(exactJsonText(raw), rootOf).raw)));
 
-const rootOf = (text: string): Node => compile({ text, imports: [] }, { compilePattern }).root;
+const rootOf = (text: string): SchemaNode =>
+  compile({ text, imports: [] }, { compilePattern }).root;
 
-function unlessInvalid(make: () => Node): Node | undefined {
+function unlessInvalid(make: () => SchemaNode): SchemaNode | undefined {
   try {
     return make();
   } catch (error) {

@@ -4,7 +4,7 @@ import { isJsonObject } from '../../exact-json.ts';
 import type { JsonObject } from '../../exact-json.ts';
 import { SchemaError } from '../../schema.ts';
 import { pathText } from '../node.ts';
-import { noteDefault } from './defaults.ts';
+import { markComputedDefault } from './defaults.ts';
 import { addNote, allowUndefined } from './notes.ts';
 import { ASYNC, notJson } from './refusals.ts';
 
@@ -129,7 +129,7 @@ function stateRequired(shape: Record<string, Zod>, json: JsonObject): void {
   const required = fields.filter(([, field]) => !isOptional(field)).map(([name]) => name);
   if (required.length > 0 || 'required' in json) json['required'] = required;
   for (const [name, field] of fields) {
-    noteDefault(json, name, () => defaultOf(field));
+    markComputedDefault(json, name, () => defaultOf(field));
     if (takesUndefined(field)) allowUndefined(json, name);
     else if (layersOf(field).some((each) => isPreprocess(each) || each._zod.def.type === 'catch'))
       addNote(json, 'varies', `required.${name}`);

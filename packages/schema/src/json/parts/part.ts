@@ -7,7 +7,7 @@ import { setOwn } from '../../exact-json.ts';
 import { PayloadError } from '../../schema.ts';
 import { pathText } from '../node.ts';
 import { isJsonValue, isRecord } from '../payload.ts';
-import { same } from '../same.ts';
+import { isDeepEqual } from '../same.ts';
 
 export type Step = string | number;
 export type Path = readonly Step[];
@@ -73,7 +73,7 @@ export class Part {
   inputFor(output: unknown): unknown {
     for (const convert of [() => output, this.#options.reverse, asJson]) {
       const input = convert && attempt(convert, output);
-      if (isJsonValue(input) && same(this.run(input), output)) return input;
+      if (isJsonValue(input) && isDeepEqual(this.run(input), output)) return input;
     }
     return INVALID;
   }

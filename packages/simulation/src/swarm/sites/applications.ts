@@ -2,56 +2,56 @@
 import { Buffer } from 'node:buffer';
 import { RelevoError } from '@relevo/client';
 import type { Relevo } from '@relevo/client';
-import { check } from '../../cluster/run.ts';
+import { assertInRun } from '../../cluster/run.ts';
 import { connectSdk, pause } from '../../workloads/stage.ts';
-import type { Actor, Stage } from '../../workloads/stage.ts';
+import type { Actor, WorkloadContext } from '../../workloads/stage.ts';
 import type { Application } from '../swarm-plan.ts';
-import { INVOICES, ORDERS, PAYMENTS, TABLE } from './site-model.ts';
+import { INVOICES_TOPIC, ORDERS_TOPIC, PAYMENTS_TOPIC, TABLE_TOPIC } from './site-model.ts';
 import type { Reader, SiteModel, Write } from './site-model.ts';
 
 const RESTART_MS = 300;
 const TRANSACTION_TIMEOUT_MS = 3_000;
 
-export interface SiteStage extends Stage {
+export interface SiteContext extends WorkloadContext {
   readonly model: SiteModel;
   readonly applications: readonly Application[];
   /** The number of producer loops that still run. They stop in the phase `ending`. */
   writers: number;
 }
 
-export interface App extends Actor<SiteStage> {
+export interface App extends Actor<SiteContext> {
   readonly client: Relevo;
   schema?: Write['schema'];
 }
 
-class WantedAbort extends Error {}
+class DeliberateAbort extends Error {}
 
-export async function runApplications(actor: Actor<SiteStage>): Promise<void> {
+export async function runApplications(actor: Actor<SiteContext>): Promise<void> {
   const { stage } = actor;
   const has = (name: Application): boolean => stage.applications.includes(name);
   const writers = [writePlainly, ...(has('transactions') || has('table') ? [transact] : [])];
   stage.writers = writers.length;
   const app: App = { ...actor, client: await connectSdk(actor) };
   await Promise.all([
-    ...writers.map((write) => supervise(app, write).then(() => stage.writers--)),
-    has('pipeline') && supervise(app, runPipeline),
-    has('group') && supervise(app, runGroup),
-    has('queue') && supervise(app, runQueue),
+    ...writers.map((write) => restartOnError(app, write).then(() => stage.writers--)),
+    has('pipeline') && restartOnError(app, runPipeline),
+    has('group') && restartOnError(app, runGroup),
+    has('queue') && restartOnError(app, runQueue),
   ]);
 }
 
-export async function supervise(app: App, main: (app: App) => Promise<void>): Promise<void> {
+export async function restartOnError(app: App, main: (app: App) => Promise<void>): Promise<void> {
   for (;;) {
     try {
       return await main(app);
     } catch (error) {
-      noteRefusal(app, error);
+      countRelevoError(app, error);
       await pause(app, RESTART_MS);
     }
   }
 }
 
-export function noteRefusal({ stage: { world }, name }: App, error: unknown): void {
+export function countRelevoError({ stage: { world }, name }: App, error: unknown): void {
   if (!(error instanceof RelevoError)) throw error;
   world.count(`sites: an application gets ${error.code}`);
   world.note('refused', name, error.message);
@@ -78,7 +78,7 @@ async function nextWrite(
     const fields = [{ name: field, type: 'boolean', default: false }];
     const text = JSON.stringify({ type: 'record', name: 'Order', fields });
     const { id } = await client.admin.schemas.register({
-      subject: `${ORDERS}-value`,
+      subject: `${ORDERS_TOPIC}-value`,
       type: 'AVRO',
       text,
     });
@@ -87,7 +87,7 @@ async function nextWrite(
   const key = `w${model.writes.size}`;
   // In the compacted topic, use some keys only once, so that no later write can hide their loss.
   const entry =
-    applications.includes('table') && topics.includes(PAYMENTS)
+    applications.includes('table') && topics.includes(PAYMENTS_TOPIC)
       ? {
           key: prng.chance(0.25) ? key : `k${prng.integer(0, 3)}`,
           value: prng.chance(0.2) ? null : key,
@@ -104,8 +104,8 @@ async function nextWrite(
 async function writePlainly(app: App): Promise<void> {
   const producer = app.client.producer();
   while (app.stage.phase !== 'ending') {
-    const { key, value } = await nextWrite(app, [ORDERS]);
-    await producer.send({ topic: ORDERS, key, value });
+    const { key, value } = await nextWrite(app, [ORDERS_TOPIC]);
+    await producer.send({ topic: ORDERS_TOPIC, key, value });
     acknowledge(app, 'write', key);
     await pause(app, app.prng.exponential(300));
   }
@@ -118,24 +118,24 @@ async function transact(app: App): Promise<void> {
     transactionTimeoutMs: TRANSACTION_TIMEOUT_MS,
   });
   while (stage.phase !== 'ending') {
-    const { key, value, topics, entry } = await nextWrite(app, [ORDERS, PAYMENTS]);
+    const { key, value, topics, entry } = await nextWrite(app, [ORDERS_TOPIC, PAYMENTS_TOPIC]);
     const records = [
       ...topics.map((topic) => ({ topic, key, value })),
-      ...(entry ? [{ topic: TABLE, ...entry }] : []),
+      ...(entry ? [{ topic: TABLE_TOPIC, ...entry }] : []),
     ];
     try {
       await producer.transaction(
         async (tx) => {
           await Promise.all(records.map((record) => tx.send(record)));
           await pause(app, prng.between(0, 600));
-          if (prng.chance(0.15)) throw new WantedAbort();
+          if (prng.chance(0.15)) throw new DeliberateAbort();
         },
         { attempts: 1 },
       );
       acknowledge(app, 'write', key);
     } catch (error) {
       if (!(error instanceof RelevoError && error.outcomeUnknown)) stage.model.gone.add(key);
-      if (!(error instanceof WantedAbort)) throw error;
+      if (!(error instanceof DeliberateAbort)) throw error;
     }
     await pause(app, prng.exponential(20));
   }
@@ -145,11 +145,11 @@ export async function runPipeline({ client, stage }: App): Promise<void> {
   const processor = client.processor({
     ...stage.world.drawRack(),
     group: 'pipeline',
-    topics: [ORDERS],
+    topics: [ORDERS_TOPIC],
     from: 'earliest',
     commitIntervalMs: 400,
     transactionTimeoutMs: TRANSACTION_TIMEOUT_MS,
-    handler: ({ key, value }, { send }) => send({ topic: INVOICES, key, value }),
+    handler: ({ key, value }, { send }) => send({ topic: INVOICES_TOPIC, key, value }),
   });
   try {
     await processor.run();
@@ -159,11 +159,11 @@ export async function runPipeline({ client, stage }: App): Promise<void> {
 }
 
 function received({ stage: { model } }: App, reader: Reader, id: string): void {
-  check(
+  assertInRun(
     !model.acknowledged[reader].kept.has(id),
     `repeated: the ${reader} gets ${id}, which it had finished before the handover's moment`,
   );
-  check(
+  assertInRun(
     !model.gone.has(id),
     `aborted-read: the ${reader} gets ${id}, which was aborted or left behind`,
   );
@@ -174,7 +174,7 @@ async function runGroup(app: App): Promise<void> {
   const consumer = app.client.consumer({
     ...app.stage.world.drawRack(),
     group: 'group',
-    topics: [ORDERS],
+    topics: [ORDERS_TOPIC],
     from: 'earliest',
     isolation: 'read_committed',
     autoCommit: false,
@@ -190,7 +190,11 @@ async function runGroup(app: App): Promise<void> {
 /** Runs a queue worker. It delays or releases some jobs, so that jobs finish out of offset order. */
 async function runQueue(app: App): Promise<void> {
   const { client, prng, stage } = app;
-  for await (const job of client.queue({ group: 'queue', topics: [ORDERS], concurrency: 8 })) {
+  for await (const job of client.queue({
+    group: 'queue',
+    topics: [ORDERS_TOPIC],
+    concurrency: 8,
+  })) {
     const work = async (): Promise<void> => {
       if (stage.phase !== 'ending') await pause(app, prng.pick([0, 0, 0, 600, 1_500]));
       if (job.attempt === 1 && prng.chance(0.15)) return job.release({ delayMs: 500 });
@@ -198,6 +202,6 @@ async function runQueue(app: App): Promise<void> {
       await job.accept();
       acknowledge(app, 'queue', String(job.key));
     };
-    void work().catch((error: unknown) => noteRefusal(app, error));
+    void work().catch((error: unknown) => countRelevoError(app, error));
   }
 }

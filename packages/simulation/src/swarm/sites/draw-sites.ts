@@ -1,7 +1,14 @@
 /** Extends a random test plan to two mirrored clusters: adds switchovers and failovers, with faults during them. */
 import type { Prng } from '../../world/prng.ts';
 import { APPLICATIONS, categoryOf } from '../swarm-plan.ts';
-import type { Round, RoundPhase, SiteLoss, Step, StepKind, SwarmPlan } from '../swarm-plan.ts';
+import type {
+  FailoverRound,
+  RoundPhase,
+  SiteLoss,
+  SwarmStep,
+  StepKind,
+  SwarmPlan,
+} from '../swarm-plan.ts';
 
 const ALWAYS: readonly RoundPhase[] = [
   'load',
@@ -28,7 +35,7 @@ const SLOWER_ARCHIVE = {
 };
 
 export function withSites(prng: Prng, plan: SwarmPlan): SwarmPlan {
-  const rounds = Array.from({ length: prng.pick([1, 1, 1, 2, 2, 3]) }, (): Round => {
+  const rounds = Array.from({ length: prng.pick([1, 1, 1, 2, 2, 3]) }, (): FailoverRound => {
     const kind = prng.pick([
       'switch',
       'switch',
@@ -41,14 +48,14 @@ export function withSites(prng: Prng, plan: SwarmPlan): SwarmPlan {
       kind === 'failover' ? prng.pick(['none', 'cut off', 'power cut'] as const) : 'none';
     return { kind, disaster, loadMs: prng.integer(100, 2_500), isLate: prng.chance(0.5) };
   });
-  const aimed = (step: Step, place: NonNullable<Step['during']>['place']): Step => {
+  const aimed = (step: SwarmStep, place: NonNullable<SwarmStep['during']>['place']): SwarmStep => {
     const [round, { kind, loadMs }] = prng.pick([...rounds.entries()]);
     const own = kind === 'switch' ? 'promoting' : 'rewinding';
     const phase = prng.pick<RoundPhase>([...ALWAYS, own, own]);
     const atMs = prng.integer(0, phase === 'load' ? loadMs : prng.pick([5, 50, 300]));
     return { ...step, atMs, during: { round, phase, place } };
   };
-  const drawn = (kind: StepKind): Step => ({
+  const drawn = (kind: StepKind): SwarmStep => ({
     kind,
     atMs: 0,
     lastsMs: prng.pick([50, 400, 1_500]),
@@ -81,7 +88,7 @@ export function withSites(prng: Prng, plan: SwarmPlan): SwarmPlan {
   };
 }
 
-function drawLosses(prng: Prng, rounds: readonly Round[]): SiteLoss[] {
+function drawLosses(prng: Prng, rounds: readonly FailoverRound[]): SiteLoss[] {
   const draw = (round: number, command: SiteLoss['command'], chance: number): SiteLoss[] => {
     if (!prng.chance(chance)) return [];
     const site = prng.chance(0.7) ? 'source' : 'copy';

@@ -8,7 +8,7 @@ interface Row {
   readonly key: string;
 }
 
-export interface Booking {
+export interface LedgerTransaction {
   /** The keys of records that are written together: in one transaction, if there are several. */
   readonly keys: readonly string[];
   outcome: 'unknown' | 'acknowledged' | 'refused';
@@ -17,11 +17,11 @@ export interface Booking {
 export class LedgerModel {
   /** The record keys that each cluster's consumer has received, by the consumer's name. */
   readonly seen: Map<string, Set<string>> = new Map();
-  readonly #bookings: Booking[] = [];
+  readonly #bookings: LedgerTransaction[] = [];
 
-  add(parts: readonly string[]): Booking {
+  add(parts: readonly string[]): LedgerTransaction {
     const keys = parts.map((part) => `${part}-${this.#bookings.length}`);
-    const booking: Booking = { keys, outcome: 'unknown' };
+    const booking: LedgerTransaction = { keys, outcome: 'unknown' };
     this.#bookings.push(booking);
     return booking;
   }

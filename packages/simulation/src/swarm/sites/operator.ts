@@ -6,32 +6,32 @@
 import { defined } from '@relevo/base/assert';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import type { FailoverMoment } from '@relevo/rpc/gen/client/mirrors';
-import { check, report } from '../../cluster/run.ts';
-import { WITHIN_MS } from '../../cluster/simulated-cluster.ts';
+import { assertInRun, failOnAnomalies } from '../../cluster/run.ts';
+import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import { withRetries } from '../../workloads/archive/check-restored.ts';
 import { KAFKA_PORT } from '../../workloads/kafka/kafka-clients.ts';
-import { bootActor, stageOf } from '../../workloads/stage.ts';
+import { bootActor, createWorkloadContext } from '../../workloads/stage.ts';
 import type { World } from '../../world/world.ts';
-import type { Round, SiteLoss, SitesPlan } from '../swarm-plan.ts';
+import type { FailoverRound, SiteLoss, SitesPlan } from '../swarm-plan.ts';
 import { runApplications } from './applications.ts';
-import type { SiteStage } from './applications.ts';
-import { runResidents } from './residents.ts';
-import { checkSchemas, contentsOf, logsOf, rowsOf, savedRowsOf } from './site-checks.ts';
+import type { SiteContext } from './applications.ts';
+import { runLocalClients } from './residents.ts';
+import { checkSchemas, readSiteContents, logsOf, rowsOf, savedRowsOf } from './site-checks.ts';
 import { RoundFaults } from './site-faults.ts';
 import type { Site } from './site-faults.ts';
-import { interrupt } from './site-losses.ts';
-import type { Outage } from './site-losses.ts';
+import { interruptWithPowerCut } from './site-losses.ts';
+import type { SiteOutage } from './site-losses.ts';
 import {
-  INVOICES,
-  LEDGER,
-  ORDERS,
+  INVOICES_TOPIC,
+  LEDGER_TOPIC,
+  ORDERS_TOPIC,
   SiteModel,
-  TABLE,
-  TOMBSTONES_MS,
+  TABLE_TOPIC,
+  TOMBSTONE_RETENTION_MS,
   compareSites,
   keysOf,
 } from './site-model.ts';
-import type { Contents } from './site-model.ts';
+import type { SiteContents } from './site-model.ts';
 
 const MIRROR = 'other';
 const APPS = 'apps';
@@ -43,21 +43,21 @@ const LOOK_MS = 500;
 
 interface Handover {
   /** How the sites really changed roles: a planned switch may become a failover if the old site dies. */
-  readonly kind: Round['kind'];
+  readonly kind: FailoverRound['kind'];
   /** The acknowledged writes that only the old site has. */
   readonly stranded: readonly string[];
 }
 
-export class Operator {
+export class SiteOperator {
   readonly #world: World;
   readonly #plan: SitesPlan;
   readonly #model = new SiteModel();
-  readonly #residents = new Map<Site, SiteStage>();
+  readonly #residents = new Map<Site, SiteContext>();
   #round = 0;
   #active: Site;
   #standby: Site;
   /** The shared state of the running applications, or undefined while they are stopped. */
-  #stage: SiteStage | undefined;
+  #stage: SiteContext | undefined;
 
   constructor(plan: SitesPlan, active: Site, standby: Site) {
     this.#world = active.world;
@@ -71,7 +71,7 @@ export class Operator {
     this.#startApplications();
     await (await this.#interrupted('create', (signal) => this.#create(signal)))?.end();
     await this.#create();
-    await this.#untilMoment();
+    await this.#untilFailoverPoint();
     for (const round of this.#plan.rounds) {
       await this.#runRound(round);
       this.#round++;
@@ -80,14 +80,14 @@ export class Operator {
     this.#world.count(`sites: rounds in a run: ${this.#round}`);
   }
 
-  async #runRound(round: Round): Promise<void> {
+  async #runRound(round: FailoverRound): Promise<void> {
     const { kind, loadMs, disaster, isLate } = round;
     const faults = new RoundFaults(this.#round, this.#active, this.#standby);
     faults.begin('load');
     await this.#world.sleep(loadMs);
     faults.begin('handover');
     let handover = await faults.during(disaster, () => this.#handOver(round));
-    if (isLate) this.#skipTime(TOMBSTONES_MS / 2);
+    if (isLate) this.#skipTime(TOMBSTONE_RETENTION_MS / 2);
     faults.begin('rejoin');
     const outage = await this.#interrupted('rejoin', (signal) => this.#rejoin(signal));
     if (outage?.site === this.#active) handover = await this.#fallBack(round, handover);
@@ -95,14 +95,14 @@ export class Operator {
     await this.#rejoin();
     await this.#checkSaved(handover);
     await faults.end();
-    await this.#untilMoment();
-    const copy = await contentsOf(this.#standby);
+    await this.#untilFailoverPoint();
+    const copy = await readSiteContents(this.#standby);
     await checkSchemas(this.#standby, this.#model, copy);
-    report(compareSites(copy, await contentsOf(this.#active)));
+    failOnAnomalies(compareSites(copy, await readSiteContents(this.#active)));
     this.#world.count(`sites: ${kind}, disaster: ${disaster}`);
   }
 
-  async #handOver({ kind, loadMs }: Round): Promise<Handover> {
+  async #handOver({ kind, loadMs }: FailoverRound): Promise<Handover> {
     const outage = await (kind === 'switch'
       ? this.#interrupted('switch', (signal) => this.#switch(signal))
       : this.#interrupted('failover', (signal) => this.#failOver({ signal })));
@@ -115,7 +115,7 @@ export class Operator {
       // The failover must roll back to one consistent point, unless a planned switch had copied
       // everything.
       if (kind !== 'switch' || this.#copyOfOrders()?.cut?.savedTopic) {
-        check(
+        assertInRun(
           moment?.isExact === true,
           'no-moment: the mirror had a moment, but the failover is not exact',
         );
@@ -135,13 +135,13 @@ export class Operator {
    * the old cluster if its data is sure to be consistent. Returns that handover, or else the `last`
    * one.
    */
-  async #fallBack({ isLate }: Round, last: Handover): Promise<Handover> {
+  async #fallBack({ isLate }: FailoverRound, last: Handover): Promise<Handover> {
     const site = this.#standby;
     if (last.kind === 'switch')
-      report(
+      failOnAnomalies(
         this.#model.checkKeys([
-          ...(await rowsOf(site, TABLE)),
-          ...(await savedRowsOf(site, TABLE)),
+          ...(await rowsOf(site, TABLE_TOPIC)),
+          ...(await savedRowsOf(site, TABLE_TOPIC)),
         ]),
       );
     const phase = this.#copyOfOrders()?.phase;
@@ -169,9 +169,11 @@ export class Operator {
   async #interrupted(
     name: SiteLoss['command'],
     command: (signal: AbortSignal) => Promise<unknown>,
-  ): Promise<Outage | undefined> {
+  ): Promise<SiteOutage | undefined> {
     const loss = this.#plan.losses.find((one) => one.round === this.#round && one.command === name);
-    return loss && interrupt(loss, { source: this.#active, copy: this.#standby }, command);
+    return (
+      loss && interruptWithPowerCut(loss, { source: this.#active, copy: this.#standby }, command)
+    );
   }
 
   /** Lets `ms` pass by setting all wall clocks forward. Simulating minutes of idle time would be too slow. */
@@ -186,7 +188,7 @@ export class Operator {
 
   #copyOfOrders(): MirroredTopic | undefined {
     return [...this.#standby.cluster.image.mirroredTopics.values()].find(
-      ({ name }) => name === ORDERS,
+      ({ name }) => name === ORDERS_TOPIC,
     );
   }
 
@@ -212,7 +214,7 @@ export class Operator {
       (mirrors) => mirrors.failover(MIRROR, options),
       given.signal,
     );
-    return topics.find(({ name }) => name === ORDERS)?.handover?.moment;
+    return topics.find(({ name }) => name === ORDERS_TOPIC)?.handover?.moment;
   }
 
   #rejoin(signal?: AbortSignal): Promise<unknown> {
@@ -225,9 +227,9 @@ export class Operator {
     );
   }
 
-  async #check(site: Site, timeMs: number): Promise<Contents> {
-    const contents = await contentsOf(site);
-    report(this.#model.check(contents, timeMs));
+  async #check(site: Site, timeMs: number): Promise<SiteContents> {
+    const contents = await readSiteContents(site);
+    failOnAnomalies(this.#model.check(contents, timeMs));
     await checkSchemas(site, this.#model, contents);
     return contents;
   }
@@ -235,11 +237,11 @@ export class Operator {
   async #checkSaved({ kind, stranded }: Handover): Promise<void> {
     if (kind === 'drill') return;
     const { topics } = await this.#command('status', (mirrors) => mirrors.status(MIRROR));
-    const saved = await contentsOf(
+    const saved = await readSiteContents(
       this.#standby,
       (topic) => topics.find(({ name }) => name === topic)?.handover?.savedTopic ?? '',
     );
-    report(this.#model.checkSaved(stranded, saved));
+    failOnAnomalies(this.#model.checkSaved(stranded, saved));
     await checkSchemas(this.#standby, this.#model, saved);
     this.#world.count('sites: stranded writes found among the saved', stranded.length);
   }
@@ -252,26 +254,29 @@ export class Operator {
     await active.cluster.until(() =>
       stages.some(({ writers }) => writers > 0) ? ['a writer does not end'] : this.#unsettled(),
     );
-    const deadlineMs = this.#world.nowMs + WITHIN_MS / 2;
-    for (let left; (left = this.#unread(await contentsOf(active))).length > 0;) {
-      if (this.#world.nowMs > deadlineMs) report(left);
+    const deadlineMs = this.#world.nowMs + LIVENESS_TIMEOUT_MS / 2;
+    for (let left; (left = this.#unread(await readSiteContents(active))).length > 0;) {
+      if (this.#world.nowMs > deadlineMs) failOnAnomalies(left);
       await this.#world.sleep(LOOK_MS);
     }
     await active.cluster.until(() => [
       ...this.#unsettled(),
-      ...active.cluster.unhealthy(),
-      ...standby.cluster.unhealthy(),
+      ...active.cluster.healthProblems(),
+      ...standby.cluster.healthProblems(),
     ]);
     for (const { cluster } of [active, standby])
       for (const { topic, partition, end } of logsOf(cluster))
-        if (topic !== TABLE) report(cluster.differences(topic, partition, end));
+        if (topic !== TABLE_TOPIC)
+          failOnAnomalies(cluster.replicaDifferences(topic, partition, end));
     const [source, copy] = await Promise.all([
       this.#check(active, Infinity),
       this.#check(standby, Infinity),
     ]);
-    report([...compareSites(copy, source), ...compareSites(source, copy)]);
-    const saved = await Promise.all([active, standby].map((site) => savedRowsOf(site, LEDGER)));
-    report(this.#model.ledger.check(source.get(LEDGER) ?? [], saved.flat()));
+    failOnAnomalies([...compareSites(copy, source), ...compareSites(source, copy)]);
+    const saved = await Promise.all(
+      [active, standby].map((site) => savedRowsOf(site, LEDGER_TOPIC)),
+    );
+    failOnAnomalies(this.#model.ledger.check(source.get(LEDGER_TOPIC) ?? [], saved.flat()));
   }
 
   #unsettled(): string[] {
@@ -283,21 +288,23 @@ export class Operator {
     );
   }
 
-  #unread(contents: Contents): string[] {
-    const seen = { ...this.#model.seen, pipeline: new Set(keysOf(contents, INVOICES)) };
+  #unread(contents: SiteContents): string[] {
+    const seen = { ...this.#model.seen, pipeline: new Set(keysOf(contents, INVOICES_TOPIC)) };
     return Object.entries(seen)
       .filter(([reader]) => this.#plan.applications.some((one) => one === reader))
       .flatMap(([reader, ids]) =>
-        keysOf(contents, ORDERS).flatMap((id) =>
+        keysOf(contents, ORDERS_TOPIC).flatMap((id) =>
           ids.has(id) ? [] : `skipped: the ${reader} never gets ${id}`,
         ),
       )
-      .concat(...this.#model.ledger.unread(contents.get(LEDGER) ?? []));
+      .concat(...this.#model.ledger.unread(contents.get(LEDGER_TOPIC) ?? []));
   }
 
-  async #untilMoment(): Promise<void> {
+  async #untilFailoverPoint(): Promise<void> {
     const { cluster } = this.#standby;
-    await cluster.until(() => (this.#copyOfOrders() ? [] : [`the mirror does not add ${ORDERS}`]));
+    await cluster.until(() =>
+      this.#copyOfOrders() ? [] : [`the mirror does not add ${ORDERS_TOPIC}`],
+    );
     await cluster.until(() =>
       [...cluster.image.mirroredTopics.values()].flatMap(({ name, phase, moment }) =>
         phase === 'promoted' || moment?.isReached === true
@@ -335,7 +342,7 @@ export class Operator {
   #startApplications(): void {
     const { applications } = this.#plan;
     this.#stage = {
-      ...stageOf(this.#world, this.#active.cluster.bootstrap),
+      ...createWorkloadContext(this.#world, this.#active.cluster.bootstrap),
       applications,
       model: this.#model,
       writers: 1,
@@ -346,7 +353,7 @@ export class Operator {
     const stage = { ...this.#stage, writers: 1 };
     this.#residents.set(site, stage);
     bootActor({ stage, name: residentsOf(site), prng: this.#world.prng }, (actor) =>
-      runResidents(actor, () => site === this.#active),
+      runLocalClients(actor, () => site === this.#active),
     );
   }
 

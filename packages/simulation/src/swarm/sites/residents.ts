@@ -5,27 +5,27 @@
 import { RelevoError } from '@relevo/client';
 import { connectSdk, pause } from '../../workloads/stage.ts';
 import type { Actor } from '../../workloads/stage.ts';
-import { noteRefusal, runPipeline, supervise } from './applications.ts';
-import type { App, SiteStage } from './applications.ts';
-import { LEDGER } from './site-model.ts';
+import { countRelevoError, runPipeline, restartOnError } from './applications.ts';
+import type { App, SiteContext } from './applications.ts';
+import { LEDGER_TOPIC } from './site-model.ts';
 
 /** A transaction may stay open for a whole run. */
 const TRANSACTION_TIMEOUT_MS = 900_000;
 const LOOK_MS = 100;
 
 /** Runs the clients that never leave their cluster. `isActive` is false while that cluster is the standby. */
-export async function runResidents(
-  actor: Actor<SiteStage>,
+export async function runLocalClients(
+  actor: Actor<SiteContext>,
   isActive: () => boolean,
 ): Promise<void> {
   const { stage } = actor;
   const app: App = { ...actor, client: await connectSdk(actor) };
-  const writers = [deposit(app), supervise(app, () => transfer(app, isActive))];
+  const writers = [deposit(app), restartOnError(app, () => transfer(app, isActive))];
   await Promise.all([
     Promise.all(writers).then(() => stage.writers--),
-    supervise(app, audit),
+    restartOnError(app, audit),
     stage.applications.includes('pipeline') &&
-      supervise(app, () => until(app, isActive).then(() => runPipeline(app))),
+      restartOnError(app, () => until(app, isActive).then(() => runPipeline(app))),
   ]);
 }
 
@@ -42,7 +42,7 @@ async function book(
   const { world, model } = app.stage;
   const booking = model.ledger.add(parts);
   try {
-    await send(booking.keys.map((key) => ({ topic: LEDGER, key, value: app.name })));
+    await send(booking.keys.map((key) => ({ topic: LEDGER_TOPIC, key, value: app.name })));
     booking.outcome = 'acknowledged';
     world.tally.acknowledged++;
     world.note('ack', app.name, booking.keys.join());
@@ -50,7 +50,7 @@ async function book(
     if (!(error instanceof RelevoError)) throw error;
     if (!error.outcomeUnknown) booking.outcome = 'refused';
     if (error.code === 'PRODUCER_FENCED') throw error;
-    noteRefusal(app, error);
+    countRelevoError(app, error);
   }
   await pause(app, app.prng.between(0, 1_000));
 }
@@ -92,7 +92,7 @@ async function audit({ client, stage, name }: App): Promise<void> {
   stage.model.ledger.seen.set(name, seen);
   const consumer = client.consumer({
     ...stage.world.drawRack(),
-    topics: [LEDGER],
+    topics: [LEDGER_TOPIC],
     from: 'earliest',
     isolation: 'read_committed',
   });

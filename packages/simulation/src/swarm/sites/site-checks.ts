@@ -2,22 +2,29 @@
 import { partitionName } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client';
 import { nextOffsetAt } from '@relevo/record/batch-header';
-import { textOf } from '../../checkers/commits.ts';
+import { decodeLatin1 } from '../../checkers/commits.ts';
 import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
-import { check } from '../../cluster/run.ts';
+import { assertInRun } from '../../cluster/run.ts';
 import { withRetries } from '../../workloads/archive/check-restored.ts';
-import type { Rig } from '../../workloads/rig.ts';
-import { INVOICES, LEDGER, ORDERS, PAYMENTS, TABLE, keysOf } from './site-model.ts';
-import type { Contents, Row, SiteModel } from './site-model.ts';
+import type { ClusterFixture } from '../../workloads/rig.ts';
+import {
+  INVOICES_TOPIC,
+  LEDGER_TOPIC,
+  ORDERS_TOPIC,
+  PAYMENTS_TOPIC,
+  TABLE_TOPIC,
+  keysOf,
+} from './site-model.ts';
+import type { SiteContents, Row, SiteModel } from './site-model.ts';
 
-const TOPICS = [ORDERS, PAYMENTS, TABLE, INVOICES, LEDGER];
+const TOPICS = [ORDERS_TOPIC, PAYMENTS_TOPIC, TABLE_TOPIC, INVOICES_TOPIC, LEDGER_TOPIC];
 const isolation = 'read_committed';
 
 /** Reads all application topics of a site, under the names that `nameOf` gives. A missing topic counts as empty. */
-export async function contentsOf(
-  site: Rig,
+export async function readSiteContents(
+  site: ClusterFixture,
   nameOf: (topic: string) => string = (topic) => topic,
-): Promise<Contents> {
+): Promise<SiteContents> {
   const read = async (topic: string): Promise<[string, Row[]]> => [
     topic,
     await rowsOf(site, nameOf(topic)),
@@ -26,17 +33,17 @@ export async function contentsOf(
 }
 
 /** Reads the records that failovers and rejoins have truncated from a topic and saved in `stranded.*` topics. */
-export async function savedRowsOf(site: Rig, topic: string): Promise<Row[]> {
+export async function savedRowsOf(site: ClusterFixture, topic: string): Promise<Row[]> {
   const names = [...site.cluster.image.topicsByName.keys()].filter(
     (name) => name.startsWith('stranded.') && name.endsWith(`.${topic}`),
   );
   return (await Promise.all(names.map((name) => rowsOf(site, name)))).flat();
 }
 
-export const rowsOf = (site: Rig, topic: string): Promise<Row[]> =>
+export const rowsOf = (site: ClusterFixture, topic: string): Promise<Row[]> =>
   withRetries(site.world, `${topic} is read`, () => readOnce(site, topic));
 
-async function readOnce({ world, cluster, client }: Rig, topic: string): Promise<Row[]> {
+async function readOnce({ world, cluster, client }: ClusterFixture, topic: string): Promise<Row[]> {
   if (!cluster.image.topicsByName.has(topic)) return [];
   const ends = await client.admin.listOffsets({ topic, isolation, at: 'latest' });
   const partitions = ends.map(({ partition, offset }) => ({ topic, partition, until: offset }));
@@ -48,17 +55,17 @@ async function readOnce({ world, cluster, client }: Rig, topic: string): Promise
   });
   const rows: Row[] = [];
   for await (const { partition, offset, key, value } of consumer)
-    rows.push({ partition, offset, key: String(key), value: textOf(value) });
+    rows.push({ partition, offset, key: String(key), value: decodeLatin1(value) });
   return rows.sort((one, other) => one.partition - other.partition || one.offset - other.offset);
 }
 
 export async function checkSchemas(
-  { world, client }: Rig,
+  { world, client }: ClusterFixture,
   model: SiteModel,
-  contents: Contents,
+  contents: SiteContents,
 ): Promise<void> {
   const used = new Set(
-    keysOf(contents, ORDERS).flatMap((id) => model.writes.get(id)?.schema ?? []),
+    keysOf(contents, ORDERS_TOPIC).flatMap((id) => model.writes.get(id)?.schema ?? []),
   );
   const checks = [...used].map(async ({ id, field }) => {
     const text = await withRetries(world, `schema ${id} is read`, () =>
@@ -70,7 +77,7 @@ export async function checkSchemas(
         },
       ),
     );
-    check(
+    assertInRun(
       text.includes(field),
       `wrong-schema: a record was written with ${field}, but its schema ${id} is ${text}`,
     );
@@ -92,7 +99,7 @@ export const logsOf = (
   );
 
 /** Checks that the offsets of each failover point of a mirror were the source's high watermarks at one instant. */
-export function watchMoments(copy: CheckedCluster, source: CheckedCluster): void {
+export function watchFailoverPoints(copy: CheckedCluster, source: CheckedCluster): void {
   let checkedMs = -1;
   copy.monitor.imageListeners.add(() => {
     const [{ timeMs } = { timeMs: -1 }] = copy.image.mirrorMoments.values();

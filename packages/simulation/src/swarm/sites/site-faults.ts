@@ -1,18 +1,18 @@
 /** Injects the faults that are planned for each phase of a switchover or failover between two clusters. */
-import type { Moments } from '../steps/moments.ts';
+import type { TriggerEvents } from '../steps/moments.ts';
 import { runStep } from '../steps/run-steps.ts';
-import type { Swarm } from '../steps/step-context.ts';
-import type { Round, RoundPhase, Step } from '../swarm-plan.ts';
-import { cutPower, onPhase } from './site-losses.ts';
+import type { SwarmContext } from '../steps/step-context.ts';
+import type { FailoverRound, RoundPhase, SwarmStep } from '../swarm-plan.ts';
+import { cutPower, onMirrorPhase } from './site-losses.ts';
 
-export interface Site extends Swarm {
-  readonly moments: Moments;
+export interface Site extends SwarmContext {
+  readonly moments: TriggerEvents;
 }
 
 export class RoundFaults {
   readonly #old: Site;
   readonly #next: Site;
-  readonly #waiting: Set<Step>;
+  readonly #waiting: Set<SwarmStep>;
   readonly #started: Promise<void>[] = [];
   readonly #running: Promise<void>[] = [];
 
@@ -20,7 +20,7 @@ export class RoundFaults {
     this.#old = old;
     this.#next = next;
     this.#waiting = new Set(old.plan.steps.filter(({ during }) => during?.round === round));
-    for (const { cluster } of [old, next]) onPhase(cluster, (phase) => this.begin(phase));
+    for (const { cluster } of [old, next]) onMirrorPhase(cluster, (phase) => this.begin(phase));
   }
 
   begin(phase: RoundPhase): void {
@@ -32,7 +32,7 @@ export class RoundFaults {
       const start = (): void => {
         world.count(`sites: fault at the ${place} during ${phase}`);
         this.#running.push(
-          place === 'link' ? this.#hurtLink(step) : runStep(site, step, site.moments),
+          place === 'link' ? this.#injectLinkFault(step) : runStep(site, step, site.moments),
         );
       };
       this.#waiting.delete(step);
@@ -41,7 +41,10 @@ export class RoundFaults {
   }
 
   /** Runs `work` while the old site is cut off or without power, as `disaster` says. */
-  async during<Result>(disaster: Round['disaster'], work: () => Promise<Result>): Promise<Result> {
+  async during<Result>(
+    disaster: FailoverRound['disaster'],
+    work: () => Promise<Result>,
+  ): Promise<Result> {
     const { cluster } = this.#old;
     const join =
       disaster === 'cut off' ? this.#part(cluster.hosts, this.#next.cluster.hosts) : undefined;
@@ -59,7 +62,7 @@ export class RoundFaults {
     await Promise.all(this.#running);
   }
 
-  async #hurtLink({ kind, lastsMs, seed }: Step): Promise<void> {
+  async #injectLinkFault({ kind, lastsMs, seed }: SwarmStep): Promise<void> {
     const { world, cuts, plan } = this.#old;
     const prng = world.prng.split(`step/${seed}`);
     const [one = [], other = []] = prng

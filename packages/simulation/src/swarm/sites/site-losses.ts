@@ -1,25 +1,25 @@
 /** The loss of a whole site, also in the middle of a command. */
 import type { MirrorPhase } from '@relevo/controller/parts/mirrors';
-import { crash } from '../steps/process-faults.ts';
-import type { Swarm } from '../steps/step-context.ts';
+import { crashAndRestart } from '../steps/process-faults.ts';
+import type { SwarmContext } from '../steps/step-context.ts';
 import type { SiteLoss } from '../swarm-plan.ts';
 
 /** How long after a site's power cut the simulated operator aborts the running command. */
 const NOTICE_MS = 1_000;
 
-export interface Outage {
-  readonly site: Swarm;
+export interface SiteOutage {
+  readonly site: SwarmContext;
   /** Starts the site's nodes again. */
   readonly end: () => Promise<unknown>;
 }
 
-export function cutPower(site: Swarm): Outage {
+export function cutPower(site: SwarmContext): SiteOutage {
   const { world, cluster } = site;
   world.note('fault', 'scenario', `${cluster.name} is lost`);
   let release: () => void;
   const released = new Promise<void>((resolve) => (release = resolve));
   const crashes = cluster.members.map((id) =>
-    crash({ cluster, id, wait: () => released }, { unsynced: 'lose', silent: true }),
+    crashAndRestart({ cluster, id, wait: () => released }, { unsynced: 'lose', silent: true }),
   );
   const end = (): Promise<unknown> => {
     release();
@@ -29,16 +29,16 @@ export function cutPower(site: Swarm): Outage {
 }
 
 /** Runs a command, cuts a site's power meanwhile, and aborts the command. The site is still down afterwards. */
-export async function interrupt(
+export async function interruptWithPowerCut(
   loss: SiteLoss,
-  sites: Readonly<Record<SiteLoss['site'], Swarm>>,
+  sites: Readonly<Record<SiteLoss['site'], SwarmContext>>,
   command: (signal: AbortSignal) => Promise<unknown>,
-): Promise<Outage> {
+): Promise<SiteOutage> {
   const { world, cluster } = sites.copy;
   const giveUp = new AbortController();
   const reached = new Promise<void>((resolve) => {
     if (loss.phase === undefined) resolve();
-    else onPhase(cluster, (phase) => phase === loss.phase && resolve());
+    else onMirrorPhase(cluster, (phase) => phase === loss.phase && resolve());
   });
   let when = 'during';
   const done = command(giveUp.signal).then(
@@ -56,7 +56,10 @@ export async function interrupt(
 }
 
 /** Calls the listener whenever a mirrored topic of the cluster enters a phase. */
-export function onPhase(cluster: Swarm['cluster'], listener: (phase: MirrorPhase) => void): void {
+export function onMirrorPhase(
+  cluster: SwarmContext['cluster'],
+  listener: (phase: MirrorPhase) => void,
+): void {
   let before = cluster.image.mirroredTopics;
   cluster.monitor.imageListeners.add(() => {
     for (const [id, { phase }] of cluster.image.mirroredTopics)

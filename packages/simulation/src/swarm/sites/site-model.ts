@@ -5,16 +5,16 @@
 import { LedgerModel } from './ledger-model.ts';
 
 /** The main topic of the test applications. Each of their writes puts a record here. */
-export const ORDERS = 'orders';
+export const ORDERS_TOPIC = 'orders';
 /** Every transaction also writes to this topic. Its single partition shows the order of the transactions. */
-export const PAYMENTS = 'payments';
-export const TABLE = 'table';
+export const PAYMENTS_TOPIC = 'payments';
+export const TABLE_TOPIC = 'table';
 /** The output topic of the read-process-write application, which copies each record of ORDERS. */
-export const INVOICES = 'invoices';
+export const INVOICES_TOPIC = 'invoices';
 /** The topic of the clients that never change clusters. Their long transactions would block other topics' readers. */
-export const LEDGER = 'ledger';
+export const LEDGER_TOPIC = 'ledger';
 /** The `delete.retention.ms` of the test applications' compacted topic. */
-export const TOMBSTONES_MS = 600_000;
+export const TOMBSTONE_RETENTION_MS = 600_000;
 
 export interface Row {
   readonly partition: number;
@@ -24,7 +24,7 @@ export interface Row {
 }
 
 /** The committed records of each topic, by partition and offset. */
-export type Contents = ReadonlyMap<string, readonly Row[]>;
+export type SiteContents = ReadonlyMap<string, readonly Row[]>;
 
 export interface Write {
   readonly topics: readonly string[];
@@ -64,9 +64,9 @@ export class SiteModel {
   };
 
   /** Checks an idle site's records, which must include all writes that were acknowledged before `timeMs`. */
-  *check(contents: Contents, timeMs: number): Generator<string> {
-    const [orders, payments] = [keysOf(contents, ORDERS), keysOf(contents, PAYMENTS)];
-    for (const topic of [ORDERS, PAYMENTS, INVOICES]) {
+  *check(contents: SiteContents, timeMs: number): Generator<string> {
+    const [orders, payments] = [keysOf(contents, ORDERS_TOPIC), keysOf(contents, PAYMENTS_TOPIC)];
+    for (const topic of [ORDERS_TOPIC, PAYMENTS_TOPIC, INVOICES_TOPIC]) {
       for (const [at, id] of keysOf(contents, topic).entries()) {
         if (contents.get(topic)?.findIndex(({ key }) => key === id) !== at)
           yield `duplicate: ${topic} has ${id} twice`;
@@ -77,19 +77,19 @@ export class SiteModel {
     for (const id of this.acknowledged.write.before(timeMs))
       if (!orders.includes(id)) yield `lost-write: ${id} was acknowledged in time, but is missing`;
     for (const [id, { topics }] of this.writes)
-      if (topics.includes(PAYMENTS) && orders.includes(id) !== payments.includes(id))
-        yield `torn-transaction: ${id} is only in ${orders.includes(id) ? ORDERS : PAYMENTS}`;
-    for (const id of keysOf(contents, INVOICES))
+      if (topics.includes(PAYMENTS_TOPIC) && orders.includes(id) !== payments.includes(id))
+        yield `torn-transaction: ${id} is only in ${orders.includes(id) ? ORDERS_TOPIC : PAYMENTS_TOPIC}`;
+    for (const id of keysOf(contents, INVOICES_TOPIC))
       if (!orders.includes(id)) yield `pipeline: ${id} has an invoice, but no order`;
-    const found = tableOf(contents.get(TABLE) ?? []);
+    const found = tableOf(contents.get(TABLE_TOPIC) ?? []);
     const expected = tableOf(payments.flatMap((id) => this.writes.get(id)?.entry ?? []));
     if (found !== expected) yield `wrong-table: it has ${found} in place of ${expected}`;
   }
 
   /** Notes that a cluster with these records has taken over. Returns the acknowledged writes that it lacks. */
-  handOver(contents: Contents, timeMs: number): string[] {
+  handOver(contents: SiteContents, timeMs: number): string[] {
     const { kept, recent } = this.acknowledged.write;
-    const orders = new Set(keysOf(contents, ORDERS));
+    const orders = new Set(keysOf(contents, ORDERS_TOPIC));
     for (const id of this.writes.keys()) (orders.has(id) ? kept : this.gone).add(id);
     const stranded = [...recent.keys()].filter((id) => !orders.has(id));
     for (const one of Object.values(this.acknowledged)) one.handOver(timeMs);
@@ -108,8 +108,8 @@ export class SiteModel {
   }
 
   /** Checks that each acknowledged write that a failover lost (`stranded`) is in the backup topics (`saved`). */
-  *checkSaved(stranded: readonly string[], saved: Contents): Generator<string> {
-    for (const topic of [ORDERS, PAYMENTS]) {
+  *checkSaved(stranded: readonly string[], saved: SiteContents): Generator<string> {
+    for (const topic of [ORDERS_TOPIC, PAYMENTS_TOPIC]) {
       const ids = keysOf(saved, topic);
       for (const id of stranded)
         if (this.writes.get(id)?.topics.includes(topic) === true && !ids.includes(id))
@@ -121,12 +121,12 @@ export class SiteModel {
   }
 }
 
-export const keysOf = (contents: Contents, topic: string): string[] =>
+export const keysOf = (contents: SiteContents, topic: string): string[] =>
   contents.get(topic)?.map(({ key }) => key) ?? [];
 
 /** Checks that each mirrored partition is a prefix of its source. The compacted topic is not compared. */
-export function* compareSites(copy: Contents, source: Contents): Generator<string> {
-  for (const topic of [ORDERS, PAYMENTS, INVOICES, LEDGER]) {
+export function* compareSites(copy: SiteContents, source: SiteContents): Generator<string> {
+  for (const topic of [ORDERS_TOPIC, PAYMENTS_TOPIC, INVOICES_TOPIC, LEDGER_TOPIC]) {
     const rows = copy.get(topic) ?? [];
     const last = new Map(rows.map(({ partition, offset }) => [partition, offset]));
     const wanted = source

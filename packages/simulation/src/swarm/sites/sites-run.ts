@@ -1,20 +1,27 @@
 /** A randomized run with two mirrored clusters: starts them, and lets the simulated operator switch between them. */
-import { loadFormats } from '@relevo/services/schemas/parsed-schemas';
+import { loadSchemaParsers } from '@relevo/services/schemas/parsed-schemas';
 import { simulate } from '../../cluster/run.ts';
-import type { RunFigures } from '../../cluster/run.ts';
-import { WITHIN_MS } from '../../cluster/simulated-cluster.ts';
+import type { RunStats } from '../../cluster/run.ts';
+import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import { connectClient } from '../../workloads/workload.ts';
 import type { World, WorldOptions } from '../../world/world.ts';
 import { topicsOf } from '../records.ts';
-import { Cuts } from '../steps/cuts.ts';
-import { Moments } from '../steps/moments.ts';
+import { NetworkCuts } from '../steps/cuts.ts';
+import { TriggerEvents } from '../steps/moments.ts';
 import { SwarmCluster } from '../swarm-cluster.ts';
 import type { SitesPlan, SwarmPlan } from '../swarm-plan.ts';
-import { STARTERS } from '../workloads.ts';
-import { Operator } from './operator.ts';
-import { watchMoments } from './site-checks.ts';
+import { WORKLOAD_STARTERS } from '../workloads.ts';
+import { SiteOperator } from './operator.ts';
+import { watchFailoverPoints } from './site-checks.ts';
 import type { Site } from './site-faults.ts';
-import { INVOICES, LEDGER, ORDERS, PAYMENTS, TABLE, TOMBSTONES_MS } from './site-model.ts';
+import {
+  INVOICES_TOPIC,
+  LEDGER_TOPIC,
+  ORDERS_TOPIC,
+  PAYMENTS_TOPIC,
+  TABLE_TOPIC,
+  TOMBSTONE_RETENTION_MS,
+} from './site-model.ts';
 
 const QUEUE_SETTINGS = {
   'share.auto.offset.reset': 'earliest',
@@ -27,10 +34,10 @@ export async function sitesRun(
   options: WorldOptions,
   plan: SwarmPlan,
   sites: SitesPlan,
-): Promise<RunFigures> {
-  await loadFormats();
+): Promise<RunStats> {
+  await loadSchemaParsers();
   return simulate({ ...options, wallOffsetMaxMs: 0 }, async (world) => {
-    const cuts = new Cuts(world);
+    const cuts = new NetworkCuts(world);
     const [east, west] = await Promise.all([
       startSite(world, plan, cuts, 'east'),
       startSite(world, plan, cuts, 'west'),
@@ -39,7 +46,7 @@ export async function sitesRun(
       [east.cluster, west.cluster],
       [west.cluster, east.cluster],
     ] as const) {
-      watchMoments(one, other);
+      watchFailoverPoints(one, other);
       for (const from of one.hosts)
         for (const to of other.hosts) world.network.setDistance(from, to, sites.distanceMs);
     }
@@ -50,13 +57,18 @@ export async function sitesRun(
     ])
       world.count(`workload: ${name}`);
     await createTopics(east, sites);
-    await new Operator(sites, east, west).run();
+    await new SiteOperator(sites, east, west).run();
   });
 }
 
-async function startSite(world: World, plan: SwarmPlan, cuts: Cuts, name: string): Promise<Site> {
+async function startSite(
+  world: World,
+  plan: SwarmPlan,
+  cuts: NetworkCuts,
+  name: string,
+): Promise<Site> {
   const cluster = new SwarmCluster(world, plan, name);
-  const moments = new Moments(world, cluster);
+  const moments = new TriggerEvents(world, cluster);
   cluster.bootAll();
   await cluster.untilFeatures();
   const client = await connectClient(world, `operator-${name}`, cluster.bootstrap);
@@ -69,7 +81,7 @@ async function startSite(world: World, plan: SwarmPlan, cuts: Cuts, name: string
     clientFaults: [],
     claimed: new Set(),
   };
-  if (plan.workloads.includes('probes')) await STARTERS.probes?.(site);
+  if (plan.workloads.includes('probes')) await WORKLOAD_STARTERS.probes?.(site);
   return site;
 }
 
@@ -88,15 +100,20 @@ async function createTopics(
     'cleanup.policy': 'compact',
     'segment.ms': 1_000,
     'min.cleanable.dirty.ratio': 0.01,
-    'delete.retention.ms': TOMBSTONES_MS,
+    'delete.retention.ms': TOMBSTONE_RETENTION_MS,
   } as const;
   if (cluster.store)
-    await world.until('the archive is ready', () => cluster.image.archive !== undefined, WITHIN_MS);
-  await admin.createTopic({ topic: ORDERS, partitions: 2, config: { ...tiered, ...typed } });
+    await world.until(
+      'the archive is ready',
+      () => cluster.image.archive !== undefined,
+      LIVENESS_TIMEOUT_MS,
+    );
+  await admin.createTopic({ topic: ORDERS_TOPIC, partitions: 2, config: { ...tiered, ...typed } });
   if (has('transactions') || has('table'))
-    await admin.createTopic({ topic: PAYMENTS, partitions: 1 });
-  if (has('table')) await admin.createTopic({ topic: TABLE, partitions: 1, config: compacted });
-  if (has('pipeline')) await admin.createTopic({ topic: INVOICES, partitions: 1 });
-  if (has('residents')) await admin.createTopic({ topic: LEDGER, partitions: 2 });
+    await admin.createTopic({ topic: PAYMENTS_TOPIC, partitions: 1 });
+  if (has('table'))
+    await admin.createTopic({ topic: TABLE_TOPIC, partitions: 1, config: compacted });
+  if (has('pipeline')) await admin.createTopic({ topic: INVOICES_TOPIC, partitions: 1 });
+  if (has('residents')) await admin.createTopic({ topic: LEDGER_TOPIC, partitions: 2 });
   if (has('queue')) await admin.queues.alter({ group: 'queue', set: QUEUE_SETTINGS });
 }

@@ -1,9 +1,9 @@
 /** An operator starts a rebalance, or decommissions a broker. The balancer does the rest. */
 import { brokerId } from '@relevo/base/ids';
 import type { BalancerStep } from '../swarm-plan.ts';
-import { CALL, addBroker, mayFail } from './operations.ts';
+import { ADMIN_CALL_OPTIONS, addBroker, toleratingFailure } from './operations.ts';
 import { PROCESS_ACTIONS } from './process-faults.ts';
-import type { Action, StepContext, Swarm } from './step-context.ts';
+import type { StepAction, StepContext, SwarmContext } from './step-context.ts';
 
 const ATTEMPTS = 3;
 const LOOK_MS = 250;
@@ -11,9 +11,9 @@ const SPARE_LATE_MS = 2_000;
 /** Long enough for the automatic balancer to start, which it does 5 s after a broker last joined or left. */
 const CALM_MS = 6_000;
 
-export const BALANCER_ACTIONS: Readonly<Record<BalancerStep, Action>> = {
-  rebalance: mayFail(async ({ client }) => {
-    await client.admin.moves.rebalance({ execute: true, ...CALL });
+export const BALANCER_ACTIONS: Readonly<Record<BalancerStep, StepAction>> = {
+  rebalance: toleratingFailure(async ({ client }) => {
+    await client.admin.moves.rebalance({ execute: true, ...ADMIN_CALL_OPTIONS });
   }),
   decommission: (context) => decommission(context),
   decommissionDead: (context) =>
@@ -41,13 +41,15 @@ async function decommission(
     await world.sleep(2 * LOOK_MS);
   if (claimed.has('members') || id >= plan.brokers) return 'skipped';
   // Skip if destroying this broker would exceed the run's limit of damaged nodes.
-  if (destroy && cluster.damage.target(id, plan.damagedMax) !== id) return 'skipped';
+  if (destroy && cluster.damage.pickNode(id, plan.damagedMax) !== id) return 'skipped';
   claimed.add('members');
   await destroy?.(id);
   // Sometimes add the replacement node late, when the old one has already left the quorum.
   const added = world.sleep(context.prng.pick([0, 0, SPARE_LATE_MS])).then(() => addSpare(context));
   if (context.prng.chance(0.7)) await added;
-  const begin = mayFail(async () => void (await client.admin.brokers.decommission(id, CALL)));
+  const begin = toleratingFailure(
+    async () => void (await client.admin.brokers.decommission(id, ADMIN_CALL_OPTIONS)),
+  );
   for (let left = ATTEMPTS; left > 0; left--) {
     if ((await begin(context)) !== 'skipped') return added;
     await Promise.all([added, world.sleep(LOOK_MS)]);
@@ -64,14 +66,14 @@ async function decommission(
 async function addSpare(context: StepContext): Promise<void> {
   const { cluster, plan } = context;
   if (plan.steps.some(({ kind }) => kind === 'rollingUpgrade')) {
-    cluster.reconfigure(cluster.spare);
-    await cluster.keepDown(cluster.spare, () => cluster.terminate(cluster.spare));
+    cluster.reconfigure(cluster.spareBroker);
+    await cluster.keepDown(cluster.spareBroker, () => cluster.terminate(cluster.spareBroker));
   }
   await addBroker(context);
 }
 
 /** Adds the dead broker `id` to `cluster.requested` when a partition logs that it waits for an absent replica. */
-function noteRequests({ world, cluster }: Swarm, id: number): void {
+function noteRequests({ world, cluster }: SwarmContext, id: number): void {
   world.logListeners.add(({ event }) => {
     if (event.endsWith('an eligible leader is away') && cluster.image.brokers.has(brokerId(id)))
       cluster.requested.add(id);
@@ -79,12 +81,12 @@ function noteRequests({ world, cluster }: Swarm, id: number): void {
 }
 
 /** Lets the automatic balancer finish, and turns it off, so that no replica moves during the final checks. */
-export async function outlastBalancer(swarm: Swarm): Promise<void> {
+export async function finishAndDisableBalancer(swarm: SwarmContext): Promise<void> {
   const { world, cluster, client, plan } = swarm;
   if (plan.settings['balancer.mode'] !== 'auto' || cluster.outdated.size > 0) return;
   await world.sleep(CALM_MS);
-  await cluster.untilWhole();
+  await cluster.untilFullyHealthy();
   await client.admin.alterBrokerSettings({ set: { 'balancer.mode': 'off' } });
-  await cluster.untilWhole();
+  await cluster.untilFullyHealthy();
   world.count('balancer: auto');
 }

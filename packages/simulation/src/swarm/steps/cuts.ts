@@ -1,7 +1,7 @@
 /** Blocked links. Cuts may overlap: a link opens when the last one ends. */
 import type { World } from '../../world/world.ts';
 
-export class Cuts {
+export class NetworkCuts {
   /** Ends the fault `permanentOneWay`, a network cut that outlasts the other faults. Undefined if there is none. */
   endPermanent: (() => void) | undefined;
   readonly #world: World;

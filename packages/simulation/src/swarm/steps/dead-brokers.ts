@@ -5,11 +5,11 @@
  */
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
-import { targetOf } from '@relevo/controller/moves/moves';
-import { labelOf } from '@relevo/controller/metadata/topic-image';
-import { repeat } from '../../workloads/rig.ts';
-import { CALL, mayFail } from './operations.ts';
-import type { Swarm } from './step-context.ts';
+import { targetReplicasOf } from '@relevo/controller/moves/moves';
+import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
+import { repeatUntilStopped } from '../../workloads/rig.ts';
+import { ADMIN_CALL_OPTIONS, toleratingFailure } from './operations.ts';
+import type { SwarmContext } from './step-context.ts';
 
 const LOOK_MS = 250;
 /** If a partition has had no leader for this long, it is assumed to be waiting for the dead broker. */
@@ -18,40 +18,44 @@ const UNCLEAN = 'unclean.leader.election.enable';
 
 /** Acts as an operator who gets stuck decommissions to finish, until the returned function is called. */
 export function watchDecommissions(
-  swarm: Swarm,
+  swarm: SwarmContext,
   endFaults: () => Promise<unknown>,
 ): () => Promise<void> {
   const { world, cluster, client } = swarm;
   const { brokers: admin } = client.admin;
   let ledMs = world.nowMs;
-  return repeat(async () => {
+  return repeatUntilStopped(async () => {
     const { brokers, decommissioning, storedTopics } = cluster.image;
     const partitions = [...storedTopics.values()].flatMap((topic) => topic.partitions);
     if (partitions.every(({ leader }) => leader !== NO_BROKER)) ledMs = world.nowMs;
     // Whether some partition has so many replicas that no broker can be removed.
     const lacksBrokers = partitions.some(
-      (each) => targetOf(each).length >= new Set([...brokers.keys(), cluster.spare]).size,
+      (each) =>
+        targetReplicasOf(each).length >= new Set([...brokers.keys(), cluster.spareBroker]).size,
     );
     for (const id of brokers.keys()) {
       if (lacksBrokers) {
         cluster.revive(id);
-        if (decommissioning.has(id)) await mayFail(() => admin.cancelDecommission(id, CALL))(swarm);
+        if (decommissioning.has(id))
+          await toleratingFailure(() => admin.cancelDecommission(id, ADMIN_CALL_OPTIONS))(swarm);
       }
       if (!cluster.dead.has(id)) continue;
       if (cluster.requested.has(id) || world.nowMs - ledMs > STUCK_MS) {
         await endFaults();
-        await mayFail(() => giveUp(swarm, id))(swarm);
+        await toleratingFailure(() => giveUp(swarm, id))(swarm);
       }
       // With racks, force the decommission: it is refused if the broker was the last of its rack.
       const force = swarm.plan.rackDistanceMs !== undefined;
       if (!decommissioning.has(id) && cluster.dead.has(id))
-        await mayFail(async () => void (await admin.decommission(id, { ...CALL, force })))(swarm);
+        await toleratingFailure(
+          async () => void (await admin.decommission(id, { ...ADMIN_CALL_OPTIONS, force })),
+        )(swarm);
     }
     await world.sleep(LOOK_MS);
   });
 }
 
-async function giveUp({ world, cluster, client }: Swarm, dead: BrokerId): Promise<void> {
+async function giveUp({ world, cluster, client }: SwarmContext, dead: BrokerId): Promise<void> {
   const waiting = [...cluster.image.storedTopics.values()].filter(
     ({ config, partitions }) =>
       config.get(UNCLEAN) !== 'true' &&
@@ -74,9 +78,9 @@ async function giveUp({ world, cluster, client }: Swarm, dead: BrokerId): Promis
     world.count('dead broker: repaired');
     return cluster.revive(dead);
   }
-  for (const topic of waiting.map(labelOf)) {
+  for (const topic of waiting.map(topicLabelOf)) {
     world.note('admin', 'scenario', `${topic} gives up broker ${dead}`);
-    await client.admin.alterTopicConfig({ topic, set: { [UNCLEAN]: true }, ...CALL });
+    await client.admin.alterTopicConfig({ topic, set: { [UNCLEAN]: true }, ...ADMIN_CALL_OPTIONS });
     world.count('dead broker: given up');
   }
 }

@@ -1,22 +1,22 @@
 /** Slow, hung and full disks, failing opens, and the faults that destroy data. */
 import { partitionName } from '@relevo/base/ids';
-import { directoryOf, segmentBatches } from '../../checkers/replica-checker.ts';
-import { beginShortage } from '../../faults/descriptors.ts';
-import { drawSync, injureFile, loseDirectory } from '../../faults/file-injuries.ts';
-import type { FileInjury } from '../../faults/file-injuries.ts';
+import { replicaDirectoryOf, segmentBatches } from '../../checkers/replica-checker.ts';
+import { beginDescriptorShortage } from '../../faults/descriptors.ts';
+import { drawFsyncFault, damageFile, loseDirectory } from '../../faults/file-injuries.ts';
+import type { FileDamage } from '../../faults/file-injuries.ts';
 import type { SimulatedDisk } from '../../world/simulated-disk.ts';
 import { damageQuietReplica } from '../quiet.ts';
 import type { DiskFault } from '../swarm-plan.ts';
-import { crash } from './process-faults.ts';
-import { exclusive } from './step-context.ts';
-import type { Action, StepContext } from './step-context.ts';
+import { crashAndRestart } from './process-faults.ts';
+import { withExclusiveResource } from './step-context.ts';
+import type { StepAction, StepContext } from './step-context.ts';
 
 const REGISTRATION_MS = 1_500;
 /** The time that a node gets to close its files and exit after a disk error. */
 const EXIT_MS = 500;
 
-export const DISK_ACTIONS: Readonly<Record<DiskFault, Action>> = {
-  slowDisk: exclusive('latency', 'node', async ({ cluster, plan, id, prng, wait }) => {
+export const DISK_ACTIONS: Readonly<Record<DiskFault, StepAction>> = {
+  slowDisk: withExclusiveResource('latency', 'node', async ({ cluster, plan, id, prng, wait }) => {
     const { disk } = cluster.replica(id);
     const slow = { meanMs: prng.pick([20, 100]), tailChance: 0.05, tailMs: 500 };
     disk.latency = { sync: slow, read: slow };
@@ -25,24 +25,28 @@ export const DISK_ACTIONS: Readonly<Record<DiskFault, Action>> = {
     disk.delaysWrites = false;
     disk.latency = plan.diskLatency;
   }),
-  hungDisk: exclusive('latency', 'node', async ({ cluster, id, wait }) => {
+  hungDisk: withExclusiveResource('latency', 'node', async ({ cluster, id, wait }) => {
     const { disk } = cluster.replica(id);
     disk.hang();
     await wait();
     disk.unhang();
   }),
-  fullDisk: exclusive('disk', 'node', async (context) => {
+  fullDisk: withExclusiveResource('disk', 'node', async (context) => {
     const { disk } = context.cluster.replica(context.id);
     const { capacityBytes } = disk;
     disk.capacityBytes = disk.usedBytes + context.prng.pick([0, 100, 20_000]);
     await whileFailing(context);
     disk.capacityBytes = capacityBytes;
   }),
-  failingOpens: exclusive('descriptors', 'node', async ({ cluster, id, prng, wait }) => {
-    const end = beginShortage(cluster, id, prng);
-    await wait();
-    end();
-  }),
+  failingOpens: withExclusiveResource(
+    'descriptors',
+    'node',
+    async ({ cluster, id, prng, wait }) => {
+      const end = beginDescriptorShortage(cluster, id, prng);
+      await wait();
+      end();
+    },
+  ),
   bitFlip: injury('bitFlip'),
   zeroedSector: injury('zeroedSector'),
   lostTail: injury('lostTail'),
@@ -57,15 +61,17 @@ export const DISK_ACTIONS: Readonly<Record<DiskFault, Action>> = {
   // The quorum removes a wiped voter, and adds it again with its new identity.
   wipedDisk: damage((context) => atRest(context, () => context.cluster.wipe(context.id))),
   olderDisk: damage(restoreOlderDisk),
-  damagedRestart: exclusive('restart', 'cluster', damagedRestart),
+  damagedRestart: withExclusiveResource('restart', 'cluster', damagedRestart),
   quietDamage: damage(damageQuietReplica),
-  failingSync: errors((disk, { prng }) => disk.fail({ operation: 'datasync', ...drawSync(prng) })),
+  failingSync: errors((disk, { prng }) =>
+    disk.fail({ operation: 'datasync', ...drawFsyncFault(prng) }),
+  ),
   failingReads: errors((disk, { prng }) => (disk.errorRates.read = prng.pick([0.02, 0.5]))),
   failingWrites: errors((disk, { prng }) => (disk.errorRates.write = prng.pick([0.02, 0.5]))),
 };
 
-function damage(action: Action): Action {
-  return exclusive('disk', 'node', async (context) => {
+function damage(action: StepAction): StepAction {
+  return withExclusiveResource('disk', 'node', async (context) => {
     if (context.cluster.damage.olderCopies.has(context.id)) return 'skipped';
     context.cluster.damage.add(context.id);
     return action(context);
@@ -73,23 +79,23 @@ function damage(action: Action): Action {
 }
 
 function injured({ world, cluster, id }: StepContext, what: string): void {
-  cluster.damage.injure(id);
+  cluster.damage.markCorrupted(id);
   world.note('injury', cluster.hostOf(id), what);
 }
 
 /** Changes the disk while the node is down. */
 function atRest(context: StepContext, change: () => void): Promise<void> {
   const wait = (): Promise<void> => context.wait().then(change);
-  return crash({ ...context, wait }, { unsynced: context.prng.pick(['keep', 'lose']) });
+  return crashAndRestart({ ...context, wait }, { unsynced: context.prng.pick(['keep', 'lose']) });
 }
 
 /** Damages one file of a node, which may be running. */
-function injury(kind: FileInjury): Action {
+function injury(kind: FileDamage): StepAction {
   return damage(async (context) => {
     const { cluster, id, prng } = context;
     const { disk, dataDir } = cluster.replica(id);
     const change = (): void => {
-      const file = injureFile(disk, dataDir, kind, prng);
+      const file = damageFile(disk, dataDir, kind, prng);
       if (file !== undefined) injured(context, `${kind}: ${file.what} of ${file.path}`);
     };
     if (prng.chance(0.5)) await atRest(context, change);
@@ -98,14 +104,14 @@ function injury(kind: FileInjury): Action {
 }
 
 /** Makes a fault in which a disk returns errors for a while. Afterwards, the node is killed and restarted. */
-function errors(begin: (disk: SimulatedDisk, context: StepContext) => unknown): Action {
+function errors(begin: (disk: SimulatedDisk, context: StepContext) => unknown): StepAction {
   return damage(async (context) => {
     const { disk } = context.cluster.replica(context.id);
     injured(context, 'the disk returns errors');
     begin(disk, context);
     await whileFailing(context);
     disk.clearFaults();
-    await crash(
+    await crashAndRestart(
       { ...context, wait: () => Promise.resolve() },
       { unsynced: context.prng.pick(['keep', 'lose']) },
     );
@@ -127,19 +133,19 @@ async function damagedRestart(context: StepContext): Promise<'skipped' | void> {
   const { damage: damaged } = cluster;
   const replicas = cluster.partitions(topic)[0]?.replicas ?? [];
   const victims = replicas.slice(0, plan.damagedMax ?? 1).map((wanted) => {
-    const id = damaged.target(wanted, plan.damagedMax);
+    const id = damaged.pickNode(wanted, plan.damagedMax);
     damaged.add(id);
     return id;
   });
   const shorten = (id: number): void => {
     const { disk, dataDir } = cluster.replica(id);
-    if (disk.lookup(directoryOf(dataDir, name)) === undefined) return;
+    if (disk.lookup(replicaDirectoryOf(dataDir, name)) === undefined) return;
     const batches = segmentBatches(disk, dataDir, name);
     const last = batches.filter(({ file }) => file === batches.at(-1)?.file);
     if (last.length === 0) return;
     const { file, position, baseOffset } = prng.pick(last);
     // Mostly cut exactly between two batches, so that the file still looks intact.
-    disk.shorten(`${directoryOf(dataDir, name)}/${file}`, position + prng.pick([0, 0, 20]));
+    disk.shorten(`${replicaDirectoryOf(dataDir, name)}/${file}`, position + prng.pick([0, 0, 20]));
     injured({ ...context, id }, `${name} has lost the offsets from ${baseOffset} on`);
   };
   const restart = (id: number): Promise<void> => {
@@ -148,7 +154,7 @@ async function damagedRestart(context: StepContext): Promise<'skipped' | void> {
       if (victims.includes(id)) shorten(id);
       await world.sleep(prng.exponential(victims.includes(id) ? 30 : 300));
     };
-    return crash({ cluster, id, wait }, { unsynced: 'lose' });
+    return crashAndRestart({ cluster, id, wait }, { unsynced: 'lose' });
   };
   await Promise.all(cluster.members.map(restart));
 }
@@ -160,9 +166,10 @@ async function damagedRestart(context: StepContext): Promise<'skipped' | void> {
 async function restoreOlderDisk(context: StepContext): Promise<'skipped' | void> {
   const { world, cluster, plan, id } = context;
   const { disk } = cluster.replica(id);
-  if (id >= plan.brokers || !cluster.serves(id) || cluster.damage.injured.has(id)) return 'skipped';
+  if (id >= plan.brokers || !cluster.serves(id) || cluster.damage.corruptedNodes.has(id))
+    return 'skipped';
   const older = disk.snapshot();
-  await crash(context, { unsynced: 'keep' });
+  await crashAndRestart(context, { unsynced: 'keep' });
   await world.sleep(REGISTRATION_MS);
   if (!cluster.serves(id)) return 'skipped';
   return atRest(context, () => {

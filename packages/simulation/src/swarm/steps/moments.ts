@@ -26,7 +26,7 @@ const OPERATIONS: readonly (readonly [Trigger, DiskOperation, RegExp])[] = [
   ['segmentRoll', 'open', /-\d+\/0*[1-9]\d*\.log$/],
 ];
 
-export class Moments {
+export class TriggerEvents {
   readonly #waiting = new Map<Trigger, ((node: number | undefined) => void)[]>();
 
   constructor(world: World, cluster: SimulatedCluster) {

@@ -3,13 +3,13 @@ import { partitionName } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client';
 import type { MoveTarget } from '@relevo/client';
 import type { PartitionImage } from '@relevo/controller/image';
-import { targetOf } from '@relevo/controller/moves/moves';
-import { repeat } from '../../workloads/rig.ts';
+import { targetReplicasOf } from '@relevo/controller/moves/moves';
+import { repeatUntilStopped } from '../../workloads/rig.ts';
 import { isDamage, isDecommission } from '../swarm-plan.ts';
 import type { MoveStep, SwarmPlan } from '../swarm-plan.ts';
-import { CALL, mayFail } from './operations.ts';
-import { crash } from './process-faults.ts';
-import type { Action, StepContext, Swarm } from './step-context.ts';
+import { ADMIN_CALL_OPTIONS, toleratingFailure } from './operations.ts';
+import { crashAndRestart } from './process-faults.ts';
+import type { StepAction, StepContext, SwarmContext } from './step-context.ts';
 
 /** The throttles for reassignments in bytes per second; 0 is none. The low ones keep a reassignment from finishing. */
 const LIMITS = [0, 200, 200, 20_000];
@@ -20,10 +20,12 @@ interface Placed extends MoveTarget {
   readonly state: PartitionImage;
 }
 
-export const MOVE_ACTIONS: Readonly<Record<MoveStep, Action>> = {
-  move: mayFail((context) => start(context, drawTargets(context, drawPartitions(context)))),
+export const MOVE_ACTIONS: Readonly<Record<MoveStep, StepAction>> = {
+  move: toleratingFailure((context) =>
+    start(context, drawTargets(context, drawPartitions(context))),
+  ),
 
-  redirectMove: mayFail(async (context) => {
+  redirectMove: toleratingFailure(async (context) => {
     const partitions = drawPartitions(context);
     await start(context, drawTargets(context, partitions), context.prng.pick(LIMITS));
     await context.wait();
@@ -31,13 +33,13 @@ export const MOVE_ACTIONS: Readonly<Record<MoveStep, Action>> = {
   }),
 
   // Starts a reassignment and cancels it. Half of the time, the same one is then started again.
-  cancelMove: mayFail(async (context) => {
+  cancelMove: toleratingFailure(async (context) => {
     const { world, client, prng } = context;
     const targets = drawTargets(context, drawPartitions(context));
     if ((await start(context, targets, prng.pick(LIMITS))) === 'skipped') return 'skipped';
     await (prng.chance(0.5) ? context.wait() : world.sleep(prng.exponential(5)));
     const partitions = targets.map(({ topic, partition }) => ({ topic, partition }));
-    const cancelled = await client.admin.moves.cancel({ partitions, ...CALL });
+    const cancelled = await client.admin.moves.cancel({ partitions, ...ADMIN_CALL_OPTIONS });
     world.count('moves cancelled', cancelled.length);
     return prng.chance(0.5) ? start(context, targets) : undefined;
   }),
@@ -53,30 +55,36 @@ export const MOVE_ACTIONS: Readonly<Record<MoveStep, Action>> = {
       return rest.length < copiesMinOf(context.plan) ? [] : { ...at, replicas: rest };
     });
     const move = async (): Promise<void> => {
-      await mayFail(() => start(context, away))(context);
+      await toleratingFailure(() => start(context, away))(context);
       await context.wait();
-      if (prng.chance(0.5)) await mayFail(() => start(context, before))(context);
+      if (prng.chance(0.5)) await toleratingFailure(() => start(context, before))(context);
     };
-    await (prng.chance(0.5) ? crash({ ...context, wait: move }, { unsynced: 'lose' }) : move());
+    await (prng.chance(0.5)
+      ? crashAndRestart({ ...context, wait: move }, { unsynced: 'lose' })
+      : move());
   },
 
-  changeFactor: mayFail(async (context) => {
+  changeFactor: toleratingFailure(async (context) => {
     const [first] = drawPartitions(context);
     if (first === undefined) return 'skipped';
     const change = { topic: first.topic, replicationFactor: drawFactor(context), force: true };
-    return void (await context.client.admin.moves.setReplicationFactor({ ...change, ...CALL }));
+    return void (await context.client.admin.moves.setReplicationFactor({
+      ...change,
+      ...ADMIN_CALL_OPTIONS,
+    }));
   }),
 };
 
 /** Keeps removing the throttles of reassignments so that they can finish, until the returned function is called. */
-export function liftLimits(swarm: Swarm): () => Promise<void> {
+export function keepRemovingThrottles(swarm: SwarmContext): () => Promise<void> {
   const { cluster, world } = swarm;
   const limited = (): Placed[] =>
     placed(swarm).filter(
-      (one) => (one.state.move?.bytesPerSecond ?? 0) > 0 || cluster.unsureLimits.has(nameOf(one)),
+      (one) =>
+        (one.state.move?.bytesPerSecond ?? 0) > 0 || cluster.possiblyThrottled.has(nameOf(one)),
     );
-  const stop = repeat(async () => {
-    await mayFail(() => start(swarm, limited()))(swarm);
+  const stop = repeatUntilStopped(async () => {
+    await toleratingFailure(() => start(swarm, limited()))(swarm);
     await world.sleep(LIFT_EVERY_MS);
   });
   return async () => {
@@ -88,7 +96,7 @@ export function liftLimits(swarm: Swarm): () => Promise<void> {
 const nameOf = ({ topic, partition }: MoveTarget): string => partitionName(topic, partition);
 
 async function start(
-  { client, cluster }: Swarm,
+  { client, cluster }: SwarmContext,
   targets: readonly MoveTarget[],
   bytesPerSecond = 0,
 ): Promise<'skipped' | void> {
@@ -99,9 +107,9 @@ async function start(
     replicas,
   }));
   const names = partitions.map(nameOf);
-  const fenced = names.filter((name) => cluster.unsureLimits.has(name));
+  const fenced = names.filter((name) => cluster.possiblyThrottled.has(name));
   try {
-    await client.admin.moves.start({ partitions, bytesPerSecond, ...CALL });
+    await client.admin.moves.start({ partitions, bytesPerSecond, ...ADMIN_CALL_OPTIONS });
   } catch (error) {
     if (
       bytesPerSecond > 0 &&
@@ -109,20 +117,25 @@ async function start(
       error.outcomeUnknown &&
       cluster.outdated.size === 0
     )
-      for (const name of names) cluster.unsureLimits.add(name);
+      for (const name of names) cluster.possiblyThrottled.add(name);
     throw error;
   }
-  for (const name of fenced) cluster.unsureLimits.delete(name);
+  for (const name of fenced) cluster.possiblyThrottled.delete(name);
 }
 
 /** All partitions, with the replicas that they have or are moving to. */
-const placed = ({ cluster }: Swarm): Placed[] =>
+const placed = ({ cluster }: SwarmContext): Placed[] =>
   [...cluster.image.topicsById.values()].flatMap(({ name: topic, partitions }) =>
-    partitions.map((state, partition) => ({ topic, partition, replicas: targetOf(state), state })),
+    partitions.map((state, partition) => ({
+      topic,
+      partition,
+      replicas: targetReplicasOf(state),
+      state,
+    })),
   );
 
 /** The registered brokers that replicas may move to. Some of them may be down at the moment. */
-const brokersOf = ({ cluster }: Swarm): number[] =>
+const brokersOf = ({ cluster }: SwarmContext): number[] =>
   [...cluster.image.brokers.keys()].filter((id) => !cluster.absent.has(id));
 
 function drawPartitions(context: StepContext): Placed[] {

@@ -1,32 +1,33 @@
 /** The network faults of randomized runs: blocked links, delays and broken connections. */
-import { memberPath } from '@relevo/node/security/member-routes';
+import { authenticatedPath } from '@relevo/node/security/member-routes';
 import { ControllerService } from '@relevo/rpc/gen/cluster/controller';
 import type { LinkProfile } from '../../world/simulated-connection.ts';
 import type { NetworkFault } from '../swarm-plan.ts';
-import { exclusive } from './step-context.ts';
-import type { Action, StepContext } from './step-context.ts';
+import { withExclusiveResource } from './step-context.ts';
+import type { StepAction, StepContext } from './step-context.ts';
 
 /** TCP sends a lost packet again within this time. */
 const RETRANSMISSION_MS = 200;
 /** The fault `stalledMetadata` lasts for its planned duration plus this time. */
 const STALL_MS = 1_500;
 
-export const NETWORK_ACTIONS: Readonly<Record<NetworkFault, Action>> = {
-  isolate: (context) => separate(context, [context.cluster.hostOf(context.id)], othersOf(context)),
+export const NETWORK_ACTIONS: Readonly<Record<NetworkFault, StepAction>> = {
+  isolate: (context) =>
+    partitionNetwork(context, [context.cluster.hostOf(context.id)], hostsToCutOff(context)),
   partition: (context) => {
     const { cluster, id, prng } = context;
     const side = cluster.members
       .filter((each) => each === id || prng.chance(0.3))
       .map((each) => cluster.hostOf(each));
     // Leave some hosts out of both sides of the network partition. They still reach everyone.
-    return separate(
+    return partitionNetwork(
       context,
       side,
-      othersOf(context).filter((host) => !side.includes(host) && prng.chance(0.8)),
+      hostsToCutOff(context).filter((host) => !side.includes(host) && prng.chance(0.8)),
     );
   },
   oneWay: async (context) => {
-    const end = cutOneWay(context, othersOf(context));
+    const end = cutOneWay(context, hostsToCutOff(context));
     await context.wait();
     end();
   },
@@ -49,36 +50,40 @@ export const NETWORK_ACTIONS: Readonly<Record<NetworkFault, Action>> = {
     breakChance: prng.pick([0, 0.02]),
   })),
   // Brokers that are not controllers get no metadata, but their heartbeats are answered.
-  stalledMetadata: exclusive('links', 'cluster', async ({ world, cluster, plan, wait }) => {
-    const followers = cluster.members.filter((id) => !cluster.voters.includes(id));
-    if (followers.length === 0) return 'skipped';
-    const hiccups = {
-      path: memberPath(ControllerService.followMetadata.path),
-      chance: 1,
-      maxMs: 20_000,
-    };
-    world.network.setProfile({ ...plan.network, hiccups });
-    // Break the existing connections, because the extra delays apply only to new ones.
-    for (const id of followers)
-      for (const voter of cluster.voters)
-        world.network.breakConnections(cluster.hostOf(id), cluster.hostOf(voter));
-    await world.sleep(STALL_MS).then(wait);
-    return world.network.setProfile(plan.network);
-  }),
+  stalledMetadata: withExclusiveResource(
+    'links',
+    'cluster',
+    async ({ world, cluster, plan, wait }) => {
+      const followers = cluster.members.filter((id) => !cluster.voters.includes(id));
+      if (followers.length === 0) return 'skipped';
+      const hiccups = {
+        path: authenticatedPath(ControllerService.followMetadata.path),
+        chance: 1,
+        maxMs: 20_000,
+      };
+      world.network.setProfile({ ...plan.network, hiccups });
+      // Break the existing connections, because the extra delays apply only to new ones.
+      for (const id of followers)
+        for (const voter of cluster.voters)
+          world.network.breakConnections(cluster.hostOf(id), cluster.hostOf(voter));
+      await world.sleep(STALL_MS).then(wait);
+      return world.network.setProfile(plan.network);
+    },
+  ),
   brokenConnections: (context) => {
-    for (const host of othersOf(context))
+    for (const host of hostsToCutOff(context))
       context.world.network.breakConnections(context.cluster.hostOf(context.id), host);
     return Promise.resolve();
   },
 };
 
 /** The hosts to cut node `id` off from: all other nodes, and half of the time the clients too. */
-export function othersOf({ world, cluster, id, prng }: StepContext): string[] {
+export function hostsToCutOff({ world, cluster, id, prng }: StepContext): string[] {
   const hosts = prng.chance(0.5) ? cluster.hosts : world.processes.map(({ name }) => name);
   return hosts.filter((host) => host !== cluster.hostOf(id));
 }
 
-export async function separate(
+export async function partitionNetwork(
   { cuts, wait }: StepContext,
   one: string[],
   other: string[],
@@ -94,8 +99,8 @@ function cutOneWay({ cuts, cluster, id, prng }: StepContext, others: string[]): 
     : cuts.block(others, [cluster.hostOf(id)]);
 }
 
-function degrade(draw: (context: StepContext) => Partial<LinkProfile>): Action {
-  return exclusive('links', 'cluster', async (context) => {
+function degrade(draw: (context: StepContext) => Partial<LinkProfile>): StepAction {
+  return withExclusiveResource('links', 'cluster', async (context) => {
     const { world, plan, wait } = context;
     world.network.setProfile({ ...plan.network, ...draw(context) });
     await wait();

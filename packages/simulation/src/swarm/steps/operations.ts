@@ -1,21 +1,21 @@
 /** What an operator does to a running cluster. Calls may fail, because faults go on meanwhile. */
 import { RelevoError } from '@relevo/client';
 import { drawReplicatedTopic } from '../draw-plan.ts';
-import type { Operation } from '../swarm-plan.ts';
-import { exclusive } from './step-context.ts';
-import type { Action, StepContext, Swarm } from './step-context.ts';
+import type { AdminOperation } from '../swarm-plan.ts';
+import { withExclusiveResource } from './step-context.ts';
+import type { StepAction, StepContext, SwarmContext } from './step-context.ts';
 
-export const CALL = { timeoutMs: 3_000 } as const;
+export const ADMIN_CALL_OPTIONS = { timeoutMs: 3_000 } as const;
 /** The operator waits this long for a node to serve, and then goes on. */
 const TIMEOUT_MS = 1_000;
 
-export const OPERATION_ACTIONS: Readonly<Record<Operation, Action>> = {
+export const OPERATION_ACTIONS: Readonly<Record<AdminOperation, StepAction>> = {
   create: ({ topics, plan, prng }) => topics.create(drawReplicatedTopic(prng, plan)),
   delete: ({ topics }) => topics.change('delete'),
-  grow: exclusive('growth', 'cluster', ({ topics }) => topics.change('grow')),
+  grow: withExclusiveResource('growth', 'cluster', ({ topics }) => topics.change('grow')),
   alter: ({ topics }) => topics.change('alter'),
-  recreate: mayFail(recreate),
-  deleteRecords: mayFail(async ({ client, topics, prng }) => {
+  recreate: toleratingFailure(recreate),
+  deleteRecords: toleratingFailure(async ({ client, topics, prng }) => {
     if (topics.live.length === 0) return 'skipped';
     const topic = prng.pick(topics.live);
     topic.isTrimmed = true;
@@ -23,20 +23,24 @@ export const OPERATION_ACTIONS: Readonly<Record<Operation, Action>> = {
     return void (await client.admin.deleteRecords({
       topic: topic.name,
       before: 'latest',
-      ...CALL,
+      ...ADMIN_CALL_OPTIONS,
     }));
   }),
-  electLeaders: mayFail(async ({ client }) => void (await client.admin.electLeaders(CALL))),
-  addBroker: exclusive('members', 'cluster', addBroker),
-  removeBroker: exclusive('members', 'cluster', removeBroker),
-  rollingRestart: exclusive('members', 'cluster', (context) => roll(context, () => undefined)),
-  rollingUpgrade: exclusive('members', 'cluster', (context) =>
-    roll(context, (id) => context.cluster.outdated.delete(id)),
+  electLeaders: toleratingFailure(
+    async ({ client }) => void (await client.admin.electLeaders(ADMIN_CALL_OPTIONS)),
+  ),
+  addBroker: withExclusiveResource('members', 'cluster', addBroker),
+  removeBroker: withExclusiveResource('members', 'cluster', removeBroker),
+  rollingRestart: withExclusiveResource('members', 'cluster', (context) =>
+    restartEachNode(context, () => undefined),
+  ),
+  rollingUpgrade: withExclusiveResource('members', 'cluster', (context) =>
+    restartEachNode(context, (id) => context.cluster.outdated.delete(id)),
   ),
 };
 
-export function mayFail<Context extends Swarm>(
-  action: (context: Context) => ReturnType<Action>,
+export function toleratingFailure<Context extends SwarmContext>(
+  action: (context: Context) => ReturnType<StepAction>,
 ): typeof action {
   return (context) =>
     action(context).catch((error: unknown) => {
@@ -49,19 +53,19 @@ export function mayFail<Context extends Swarm>(
 /** A topic must inherit nothing from an earlier one with its name. */
 async function recreate({ client, prng }: StepContext): Promise<void> {
   const topic = `again${prng.uint32()}`;
-  const producer = client.producer({ deliveryTimeoutMs: CALL.timeoutMs });
+  const producer = client.producer({ deliveryTimeoutMs: ADMIN_CALL_OPTIONS.timeoutMs });
   const createAndWrite = async (value: string): Promise<void> => {
-    await client.admin.createTopic({ topic, partitions: 1, ...CALL });
+    await client.admin.createTopic({ topic, partitions: 1, ...ADMIN_CALL_OPTIONS });
     const { offset } = await producer.send({ topic, value });
     if (offset !== 0)
       throw new Error(`inherited-records: the ${value} ${topic} starts at offset ${offset}`);
   };
   await createAndWrite('first');
-  await client.admin.deleteTopic(topic, CALL);
+  await client.admin.deleteTopic(topic, ADMIN_CALL_OPTIONS);
   await createAndWrite('second');
 }
 
-export async function awaitService({ world, cluster }: StepContext, id: number): Promise<void> {
+export async function untilNodeServes({ world, cluster }: StepContext, id: number): Promise<void> {
   const endMs = world.nowMs + TIMEOUT_MS;
   await cluster.until(() =>
     cluster.serves(id) || world.nowMs > endMs ? [] : [`node ${id} starts`],
@@ -70,27 +74,29 @@ export async function awaitService({ world, cluster }: StepContext, id: number):
 
 export function addBroker(context: StepContext): Promise<void> {
   const { cluster } = context;
-  cluster.absent.delete(cluster.spare);
-  cluster.boot(cluster.spare);
-  return awaitService(context, cluster.spare);
+  cluster.absent.delete(cluster.spareBroker);
+  cluster.boot(cluster.spareBroker);
+  return untilNodeServes(context, cluster.spareBroker);
 }
 
 /** Stops and unregisters the extra broker. If that is refused, as when it has replicas, the broker is restarted. */
 async function removeBroker(context: StepContext): Promise<'skipped' | void> {
   const { cluster, client, wait } = context;
-  const { spare, absent } = cluster;
+  const { spareBroker: spare, absent } = cluster;
   await addBroker(context);
   await cluster.keepDown(spare, async () => {
     await cluster.terminate(spare);
     await wait();
-    const outcome = await mayFail(() => client.admin.unregisterBroker(spare, CALL))(context);
+    const outcome = await toleratingFailure(() =>
+      client.admin.unregisterBroker(spare, ADMIN_CALL_OPTIONS),
+    )(context);
     if (outcome !== 'skipped') absent.add(spare);
   });
   return absent.has(spare) ? undefined : 'skipped';
 }
 
 /** Does a rolling restart. `change` is called for each node just before it is restarted. */
-export async function roll(
+export async function restartEachNode(
   context: StepContext,
   change: (id: number) => unknown,
   ids: readonly number[] = context.cluster.members,
@@ -99,6 +105,6 @@ export async function roll(
   for (const id of ids) {
     change(id);
     await cluster.keepDown(id, () => cluster.terminate(id));
-    await awaitService(context, id);
+    await untilNodeServes(context, id);
   }
 }

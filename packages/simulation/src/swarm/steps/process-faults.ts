@@ -3,25 +3,25 @@ import type { PartitionImage } from '@relevo/controller/parts/partitions';
 import type { KillOptions } from '../../world/simulated-process.ts';
 import { LOSSY_TOPIC } from '../lossy.ts';
 import type { ProcessFault } from '../swarm-plan.ts';
-import { exclusive } from './step-context.ts';
-import type { Action, StepContext } from './step-context.ts';
+import { withExclusiveResource } from './step-context.ts';
+import type { StepAction, StepContext } from './step-context.ts';
 
 /** The length of a rare long pause: ten broker session timeouts. */
 const LONG_PAUSE_MS = 10_000;
 const ELECTION_MS = 3_000;
 
-export const PROCESS_ACTIONS: Readonly<Record<ProcessFault | 'uncleanElection', Action>> = {
-  kill: (context) => crash(context, { unsynced: 'keep' }),
-  powerCut: (context) => crash(context, { unsynced: 'lose' }),
-  silentPowerCut: (context) => crash(context, { unsynced: 'lose', silent: true }),
+export const PROCESS_ACTIONS: Readonly<Record<ProcessFault | 'uncleanElection', StepAction>> = {
+  kill: (context) => crashAndRestart(context, { unsynced: 'keep' }),
+  powerCut: (context) => crashAndRestart(context, { unsynced: 'lose' }),
+  silentPowerCut: (context) => crashAndRestart(context, { unsynced: 'lose', silent: true }),
   powerCutAll: async (context) => {
     const { world, cluster, prng } = context;
     const wait = (): Promise<void> => context.wait().then(() => world.sleep(prng.exponential(100)));
     await Promise.all(
-      cluster.members.map((id) => crash({ ...context, id, wait }, { unsynced: 'lose' })),
+      cluster.members.map((id) => crashAndRestart({ ...context, id, wait }, { unsynced: 'lose' })),
     );
   },
-  pause: exclusive('pause', 'node', async ({ world, cluster, id, prng, wait }) => {
+  pause: withExclusiveResource('pause', 'node', async ({ world, cluster, id, prng, wait }) => {
     const process = cluster.process(id);
     process.pause();
     await (prng.chance(0.03) ? world.sleep(LONG_PAUSE_MS) : wait());
@@ -29,21 +29,25 @@ export const PROCESS_ACTIONS: Readonly<Record<ProcessFault | 'uncleanElection', 
     // Query the broker at once, before it learns what happened during its pause.
     if (process.alive) cluster.monitor.partitions.probe(id);
   }),
-  slowCpu: exclusive('cpu', 'node', async ({ cluster, id, prng, wait }) => {
+  slowCpu: withExclusiveResource('cpu', 'node', async ({ cluster, id, prng, wait }) => {
     const process = cluster.process(id);
     process.cpuNsPerByte = prng.pick([1_000, 20_000]);
     await wait();
     process.cpuNsPerByte = 0;
   }),
-  clockJump: exclusive('clock', 'cluster', async ({ cluster, plan, id, prng, wait }) => {
-    const { clock } = cluster.process(id);
-    const byMs = prng.pick([-1, 1]) * plan.clockJumpMs;
-    clock.wallOffsetMs += byMs;
-    await wait();
-    clock.wallOffsetMs -= byMs;
-  }),
-  uncleanElection: exclusive('unclean', 'cluster', uncleanElection),
-  clientFault: exclusive('clients', 'cluster', async ({ clientFaults, prng }) =>
+  clockJump: withExclusiveResource(
+    'clock',
+    'cluster',
+    async ({ cluster, plan, id, prng, wait }) => {
+      const { clock } = cluster.process(id);
+      const byMs = prng.pick([-1, 1]) * plan.clockJumpMs;
+      clock.wallOffsetMs += byMs;
+      await wait();
+      clock.wallOffsetMs -= byMs;
+    },
+  ),
+  uncleanElection: withExclusiveResource('unclean', 'cluster', uncleanElection),
+  clientFault: withExclusiveResource('clients', 'cluster', async ({ clientFaults, prng }) =>
     clientFaults.length === 0 ? 'skipped' : prng.pick(clientFaults)(prng),
   ),
 };
@@ -62,7 +66,7 @@ async function uncleanElection(context: StepContext): Promise<'skipped' | void> 
       .catch(() => undefined)
       .then(() => world.sleep(prng.exponential(150)));
   const down = (id: number, wait: () => Promise<void>): Promise<void> =>
-    crash({ cluster, id, wait }, { unsynced: prng.pick(['keep', 'lose']) });
+    crashAndRestart({ cluster, id, wait }, { unsynced: prng.pick(['keep', 'lose']) });
   const followers = replicas.filter((id) => id !== leader);
   await Promise.all(
     followers.map((id) => down(id, () => hopeFor(() => state()?.isr.length === 1))),
@@ -71,7 +75,7 @@ async function uncleanElection(context: StepContext): Promise<'skipped' | void> 
 }
 
 /** Kills the node, and starts it again after `wait`. */
-export function crash(
+export function crashAndRestart(
   { cluster, id, wait }: Pick<StepContext, 'cluster' | 'id' | 'wait'>,
   how: KillOptions,
 ): Promise<void> {

@@ -2,19 +2,19 @@
 import { drawPreferredRacks } from '../draw-plan.ts';
 import { MIN_RACKS, RACKS, isDecommission, rackOf } from '../swarm-plan.ts';
 import type { RackStep } from '../swarm-plan.ts';
-import { othersOf, separate } from './network-faults.ts';
-import { CALL, mayFail } from './operations.ts';
-import { crash } from './process-faults.ts';
-import { exclusive } from './step-context.ts';
-import type { Action, StepContext } from './step-context.ts';
+import { hostsToCutOff, partitionNetwork } from './network-faults.ts';
+import { ADMIN_CALL_OPTIONS, toleratingFailure } from './operations.ts';
+import { crashAndRestart } from './process-faults.ts';
+import { withExclusiveResource } from './step-context.ts';
+import type { StepAction, StepContext } from './step-context.ts';
 
-export const RACK_ACTIONS: Readonly<Record<RackStep, Action>> = {
+export const RACK_ACTIONS: Readonly<Record<RackStep, StepAction>> = {
   cutRack: (context) => {
     const inside = nodesInRack(context).map((each) => context.cluster.hostOf(each));
-    const outside = othersOf(context).filter((host) => !inside.includes(host));
-    return separate(context, inside, outside);
+    const outside = hostsToCutOff(context).filter((host) => !inside.includes(host));
+    return partitionNetwork(context, inside, outside);
   },
-  loseRack: exclusive('rack', 'cluster', async (context) => {
+  loseRack: withExclusiveResource('rack', 'cluster', async (context) => {
     const { cluster, plan, prng } = context;
     // A decommission may put two of the three voters in this rack. Losing both would end the
     // quorum.
@@ -23,19 +23,27 @@ export const RACK_ACTIONS: Readonly<Record<RackStep, Action>> = {
     const losses = nodesInRack(context).map((id) => {
       cluster.damage.add(id);
       const wait = (): Promise<void> => context.wait().then(() => cluster.wipe(id));
-      return crash({ cluster, id, wait }, { unsynced: 'lose', silent });
+      return crashAndRestart({ cluster, id, wait }, { unsynced: 'lose', silent });
     });
     return void (await Promise.all(losses));
   }),
-  alterRackSettings: mayFail(async ({ client: { admin }, topics, prng, wait }) => {
+  alterRackSettings: toleratingFailure(async ({ client: { admin }, topics, prng, wait }) => {
     const set = { 'leader.preferred.racks': drawPreferredRacks(prng) };
     if (topics.live.length === 0 || prng.chance(0.3))
-      return admin.alterBrokerSettings({ set, ...CALL });
+      return admin.alterBrokerSettings({ set, ...ADMIN_CALL_OPTIONS });
     const { name: topic } = prng.pick(topics.live);
-    await admin.alterTopicConfig({ topic, set, ...CALL });
-    await admin.alterTopicConfig({ topic, set: { 'min.insync.racks': RACKS.length }, ...CALL });
+    await admin.alterTopicConfig({ topic, set, ...ADMIN_CALL_OPTIONS });
+    await admin.alterTopicConfig({
+      topic,
+      set: { 'min.insync.racks': RACKS.length },
+      ...ADMIN_CALL_OPTIONS,
+    });
     await wait();
-    return admin.alterTopicConfig({ topic, set: { 'min.insync.racks': MIN_RACKS }, ...CALL });
+    return admin.alterTopicConfig({
+      topic,
+      set: { 'min.insync.racks': MIN_RACKS },
+      ...ADMIN_CALL_OPTIONS,
+    });
   }),
 };
 

@@ -1,22 +1,22 @@
 /** Runs the faults and admin operations of a random test plan. */
-import { WITHIN_MS } from '../../cluster/simulated-cluster.ts';
+import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import type { Prng } from '../../world/prng.ts';
 import { categoryOf, isDamage, isDecommission } from '../swarm-plan.ts';
-import type { Step, StepKind } from '../swarm-plan.ts';
-import { BALANCER_ACTIONS, outlastBalancer } from './balancing.ts';
+import type { SwarmStep, StepKind } from '../swarm-plan.ts';
+import { BALANCER_ACTIONS, finishAndDisableBalancer } from './balancing.ts';
 import { watchDecommissions } from './dead-brokers.ts';
 import { DISK_ACTIONS } from './disk-faults.ts';
-import type { Moments } from './moments.ts';
-import { MOVE_ACTIONS, liftLimits } from './moves.ts';
+import type { TriggerEvents } from './moments.ts';
+import { MOVE_ACTIONS, keepRemovingThrottles } from './moves.ts';
 import { NETWORK_ACTIONS } from './network-faults.ts';
 import { OPERATION_ACTIONS } from './operations.ts';
 import { PROCESS_ACTIONS } from './process-faults.ts';
 import { RACK_ACTIONS } from './rack-steps.ts';
-import type { Action, Swarm } from './step-context.ts';
+import type { StepAction, SwarmContext } from './step-context.ts';
 import { STORE_ACTIONS } from './store-faults.ts';
 import { VOTER_ACTIONS } from './voter-changes.ts';
 
-const ACTIONS: Readonly<Record<StepKind, Action>> = {
+const ACTIONS: Readonly<Record<StepKind, StepAction>> = {
   ...PROCESS_ACTIONS,
   ...NETWORK_ACTIONS,
   ...DISK_ACTIONS,
@@ -31,7 +31,7 @@ const ACTIONS: Readonly<Record<StepKind, Action>> = {
 const STABLE_MS = 2_000;
 
 /** Runs the plan's faults and admin operations. Resolves when all are over and the cluster is healthy. */
-export async function runSteps(swarm: Swarm, moments: Moments): Promise<void> {
+export async function runSteps(swarm: SwarmContext, moments: TriggerEvents): Promise<void> {
   const { world, plan, cluster } = swarm;
   const aimed: Promise<void>[] = [];
   const timed = plan.steps.map(async (step) => {
@@ -43,7 +43,7 @@ export async function runSteps(swarm: Swarm, moments: Moments): Promise<void> {
   await Promise.all([...timed, world.sleep(plan.durationMs)]);
   await outlastCut(swarm);
   const stopLifting = plan.steps.some(({ kind }) => kind in MOVE_ACTIONS)
-    ? liftLimits(swarm)
+    ? keepRemovingThrottles(swarm)
     : undefined;
   const endFaults = (): Promise<unknown> => {
     moments.close();
@@ -54,14 +54,20 @@ export async function runSteps(swarm: Swarm, moments: Moments): Promise<void> {
     : undefined;
   // Pending faults may still restart nodes at new IP addresses, so wait one DNS TTL longer for
   // each.
-  await cluster.untilWhole(WITHIN_MS + aimed.length * (plan.addresses?.ttlMs ?? 0));
+  await cluster.untilFullyHealthy(
+    LIVENESS_TIMEOUT_MS + aimed.length * (plan.addresses?.ttlMs ?? 0),
+  );
   await endFaults();
-  await cluster.untilWhole();
+  await cluster.untilFullyHealthy();
   await Promise.all([stopLifting?.(), stopWatching?.()]);
-  await outlastBalancer(swarm);
+  await finishAndDisableBalancer(swarm);
 }
 
-export async function runStep(swarm: Swarm, step: Step, moments: Moments): Promise<void> {
+export async function runStep(
+  swarm: SwarmContext,
+  step: SwarmStep,
+  moments: TriggerEvents,
+): Promise<void> {
   const { world, cluster, plan } = swarm;
   const { kind, trigger, lastsMs } = step;
   const prng = world.prng.split(`step/${step.seed}`);
@@ -71,7 +77,7 @@ export async function runStep(swarm: Swarm, step: Step, moments: Moments): Promi
     world.count(`trigger: ${trigger}`);
     if (prng.chance(0.5)) await world.sleep(prng.exponential(3));
   }
-  const id = isDamage(kind) ? cluster.damage.target(aim, plan.damagedMax) : aim;
+  const id = isDamage(kind) ? cluster.damage.pickNode(aim, plan.damagedMax) : aim;
   const category = categoryOf(kind);
   const target = category === 'admin' ? 'scenario' : cluster.hostOf(id);
   world.note(category, target, trigger === undefined ? kind : `${kind} at ${trigger}`);
@@ -80,7 +86,11 @@ export async function runStep(swarm: Swarm, step: Step, moments: Moments): Promi
   if (outcome !== 'skipped') world.count(`${category}: ${kind}`);
 }
 
-function nodeOf({ plan, cluster: { monitor } }: Swarm, { node }: Step, prng: Prng): number {
+function nodeOf(
+  { plan, cluster: { monitor } }: SwarmContext,
+  { node }: SwarmStep,
+  prng: Prng,
+): number {
   if (typeof node === 'number') return node % plan.nodes;
   const leaders = [...monitor.images.newest.topicsById.values()]
     .flatMap(({ partitions }) => partitions.map(({ leader }) => leader))
@@ -91,7 +101,7 @@ function nodeOf({ plan, cluster: { monitor } }: Swarm, { node }: Step, prng: Prn
 }
 
 /** Waits until the quorum has a stable leader despite the fault `permanentOneWay`, and then ends that fault. */
-async function outlastCut({ world, cluster, cuts }: Swarm): Promise<void> {
+async function outlastCut({ world, cluster, cuts }: SwarmContext): Promise<void> {
   if (cuts.endPermanent === undefined) return;
   const { damage, monitor } = cluster;
   let since = { term: 0, ms: world.nowMs };

@@ -1,23 +1,23 @@
 /** The context that the faults, admin operations and workloads of a random run are given. */
-import type { Rig } from '../../workloads/rig.ts';
-import type { Topics } from '../../workloads/topics.ts';
+import type { ClusterFixture } from '../../workloads/rig.ts';
+import type { TopicsWorkload } from '../../workloads/topics.ts';
 import type { Prng } from '../../world/prng.ts';
 import type { SwarmCluster } from '../swarm-cluster.ts';
 import type { SwarmPlan } from '../swarm-plan.ts';
-import type { Cuts } from './cuts.ts';
+import type { NetworkCuts } from './cuts.ts';
 
-export interface Swarm extends Rig {
+export interface SwarmContext extends ClusterFixture {
   readonly plan: SwarmPlan;
   readonly cluster: SwarmCluster;
-  readonly topics: Topics;
-  readonly cuts: Cuts;
+  readonly topics: TopicsWorkload;
+  readonly cuts: NetworkCuts;
   /** Functions that each apply a fault to a client of one workload, and resolve when it is over. */
   readonly clientFaults: ((prng: Prng) => Promise<void>)[];
   /** The names of the resources that running faults have locked, so that no two change the same one. */
   readonly claimed: Set<string>;
 }
 
-export interface StepContext extends Swarm {
+export interface StepContext extends SwarmContext {
   /** The node to hit. */
   readonly id: number;
   readonly prng: Prng;
@@ -26,11 +26,11 @@ export interface StepContext extends Swarm {
 }
 
 /** Resolves when the step is over. `skipped`: it was not possible at this moment. */
-export type Action = (context: StepContext) => Promise<'skipped' | void>;
+export type StepAction = (context: StepContext) => Promise<'skipped' | void>;
 
 /** Wraps a fault so that it locks the resource `what` while it runs. If that is already locked, it is skipped. */
-export const exclusive =
-  (what: string, scope: 'node' | 'cluster', action: Action): Action =>
+export const withExclusiveResource =
+  (what: string, scope: 'node' | 'cluster', action: StepAction): StepAction =>
   async (context) => {
     const key = scope === 'node' ? `${what} ${context.id}` : what;
     if (context.claimed.has(key)) return 'skipped';

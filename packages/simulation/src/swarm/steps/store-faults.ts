@@ -3,17 +3,19 @@ import { drawStoreFaults } from '../../world/simulated-store.ts';
 import type { SimulatedStore } from '../../world/simulated-store.ts';
 import type { StoreFault } from '../swarm-plan.ts';
 import type { Prng } from '../../world/prng.ts';
-import type { Action } from './step-context.ts';
+import type { StepAction } from './step-context.ts';
 
 const storeFault =
-  (begin: (store: SimulatedStore, host: string | undefined, prng: Prng) => () => void): Action =>
+  (
+    begin: (store: SimulatedStore, host: string | undefined, prng: Prng) => () => void,
+  ): StepAction =>
   async ({ cluster, id, prng, wait }) => {
     if (cluster.store === undefined) return 'skipped';
     const end = begin(cluster.store, prng.chance(0.5) ? cluster.hostOf(id) : undefined, prng);
     return wait().then(end);
   };
 
-export const STORE_ACTIONS: Readonly<Record<StoreFault, Action>> = {
+export const STORE_ACTIONS: Readonly<Record<StoreFault, StepAction>> = {
   storeOutage: storeFault((store, host, prng) =>
     store.outage({
       host,

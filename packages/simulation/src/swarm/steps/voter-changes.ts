@@ -1,9 +1,9 @@
 /** An operator adds and removes controllers, as `deploy/README.md` describes it. */
 import { RelevoError } from '@relevo/client';
 import type { VoterChange } from '../swarm-plan.ts';
-import { awaitService, mayFail, roll } from './operations.ts';
-import { exclusive } from './step-context.ts';
-import type { Action, StepContext } from './step-context.ts';
+import { untilNodeServes, toleratingFailure, restartEachNode } from './operations.ts';
+import { withExclusiveResource } from './step-context.ts';
+import type { StepAction, StepContext } from './step-context.ts';
 
 /** The fewest voters that a run keeps, so that the quorum survives one damaged disk. */
 const VOTERS_MIN = 3;
@@ -15,9 +15,9 @@ const NOTHING_TO_ADD = ['DUPLICATE_VOTER', 'UNSUPPORTED_VERSION'];
 const PAUSE_MS = 500;
 const CALL = { timeoutMs: 3_000 };
 
-export const VOTER_ACTIONS: Readonly<Record<VoterChange, Action>> = {
-  addVoter: exclusive('members', 'cluster', addVoter),
-  removeVoter: exclusive('members', 'cluster', removeVoter),
+export const VOTER_ACTIONS: Readonly<Record<VoterChange, StepAction>> = {
+  addVoter: withExclusiveResource('members', 'cluster', addVoter),
+  removeVoter: withExclusiveResource('members', 'cluster', removeVoter),
 };
 
 /** Adds a voter to the settings, and restarts the nodes in random order. It may be elected before all know of it. */
@@ -30,7 +30,7 @@ async function addVoter(context: StepContext): Promise<'skipped' | void> {
   cluster.voters = [...cluster.voters, added];
   cluster.reconfigure(added);
   cluster.absent.delete(added);
-  await roll(context, (id) => cluster.reconfigure(id), prng.shuffled(cluster.members));
+  await restartEachNode(context, (id) => cluster.reconfigure(id), prng.shuffled(cluster.members));
   await giveVote(context, added);
 }
 
@@ -43,7 +43,7 @@ const giveVote = (context: StepContext, id: number): Promise<void> =>
 /** Retries `addVoter` until the node votes. The settings alone do not bring back a voter that was removed. */
 async function addUntilConfirmed(context: StepContext, id: number): Promise<void> {
   const { client, cluster, world } = context;
-  const add = mayFail(async () => {
+  const add = toleratingFailure(async () => {
     // Call this even if the node is a voter: an earlier, timed-out removal could still take effect.
     await client.admin.addVoter(id, CALL).catch((error: unknown) => {
       if (!(error instanceof RelevoError) || !NOTHING_TO_ADD.includes(error.code)) throw error;
@@ -62,7 +62,7 @@ async function removeVoter(context: StepContext): Promise<'skipped' | void> {
   const { cluster, plan, client, prng } = context;
   if (cluster.voters.length <= VOTERS_MIN) await addVoter(context);
   const before = cluster.voters;
-  const areAllVoters: Action = () =>
+  const areAllVoters: StepAction = () =>
     Promise.resolve(cluster.monitor.quorum.voters.length === before.length ? undefined : 'skipped');
   if (before.length <= VOTERS_MIN || !(await succeeds(context, areAllVoters))) return 'skipped';
   const removed = before.includes(context.id) ? context.id : prng.pick(before);
@@ -75,10 +75,10 @@ async function removeVoter(context: StepContext): Promise<'skipped' | void> {
         cluster.reconfigure(removed);
       } else cluster.absent.add(removed);
     });
-    await awaitService(context, removed);
+    await untilNodeServes(context, removed);
   };
   const after = before.filter((id) => id !== removed);
-  const remove: Action = () => client.admin.removeVoter(removed, CALL);
+  const remove: StepAction = () => client.admin.removeVoter(removed, CALL);
   // In this variant, the removed voter keeps running as an observer, and no settings change.
   if (removed < plan.brokers && prng.chance(0.5)) {
     cluster.voters = after;
@@ -86,16 +86,17 @@ async function removeVoter(context: StepContext): Promise<'skipped' | void> {
     cluster.voters = before;
   } else {
     await change(after);
-    if (await succeeds(context, remove)) return roll(context, (id) => cluster.reconfigure(id));
+    if (await succeeds(context, remove))
+      return restartEachNode(context, (id) => cluster.reconfigure(id));
     await change(before);
   }
   await giveVote(context, removed);
   return 'skipped';
 }
 
-async function succeeds(context: StepContext, action: Action): Promise<boolean> {
+async function succeeds(context: StepContext, action: StepAction): Promise<boolean> {
   for (let left = ATTEMPTS; left > 0; left--) {
-    if ((await mayFail(action)(context)) !== 'skipped') return true;
+    if ((await toleratingFailure(action)(context)) !== 'skipped') return true;
     await context.world.sleep(PAUSE_MS);
   }
   return false;

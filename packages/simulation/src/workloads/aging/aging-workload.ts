@@ -1,15 +1,15 @@
-/** Keeps making things that the cluster deletes or runs after a time, and has `Lifetimes` judge them. Also checks their dates. */
+/** Keeps making things that the cluster deletes or runs after a time, and has `ExpiryChecker` judge them. Also checks their dates. */
 import { defined } from '@relevo/base/assert';
 import { partitionName } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client';
 import type { Producer } from '@relevo/client';
-import { Lifetimes, TOLERANCE_MS } from '../../checkers/lifetimes.ts';
-import type { Kind, Presence } from '../../checkers/lifetimes.ts';
-import { WITHIN_MS } from '../../cluster/simulated-cluster.ts';
-import { repeat } from '../rig.ts';
-import type { Rig } from '../rig.ts';
+import { ExpiryChecker, CLOCK_TOLERANCE_MS } from '../../checkers/lifetimes.ts';
+import type { ExpiringKind, Presence } from '../../checkers/lifetimes.ts';
+import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
+import { repeatUntilStopped } from '../rig.ts';
+import type { ClusterFixture } from '../rig.ts';
 import { recordPresence, tombstonePresence } from './stored-presence.ts';
-import { Ticks } from './ticks.ts';
+import { ScheduleTickChecker } from './ticks.ts';
 
 export const LIFETIME_MS = 8_000;
 /** The lowest `offsets.retention.minutes`. */
@@ -37,15 +37,15 @@ export const AGING_SETTINGS: Readonly<Record<string, string>> = {
 type Made = readonly [presence: () => Presence, stampMs?: number | undefined];
 
 export class AgingWorkload {
-  readonly lifetimes: Lifetimes;
-  readonly ticks: Ticks;
+  readonly lifetimes: ExpiryChecker;
+  readonly ticks: ScheduleTickChecker;
   readonly anomalies: string[] = [];
   /** False while the cluster cannot know the true time. Then it may give wrong dates, and run jobs early. */
   #knowsTime = true;
   /** Counts the beginnings and ends of outages, so it is odd during one. */
   #outageEdges = 0;
   #serial = 0;
-  readonly #rig: Rig;
+  readonly #rig: ClusterFixture;
   readonly #nowMs: () => number;
   readonly #brokers: readonly number[];
   readonly #producer: Producer;
@@ -58,13 +58,13 @@ export class AgingWorkload {
   readonly #stops: (() => Promise<void>)[] = [];
 
   /** `nowMs` gives the true time. */
-  constructor(rig: Rig, brokers: readonly number[], nowMs: () => number) {
+  constructor(rig: ClusterFixture, brokers: readonly number[], nowMs: () => number) {
     this.#rig = rig;
     this.#brokers = brokers;
     this.#nowMs = nowMs;
     this.#producer = rig.client.producer({ lingerMs: 0, compression: 'none' });
-    this.lifetimes = new Lifetimes({ nowMs, count: (what) => rig.world.count(what) });
-    this.ticks = new Ticks(rig, this.lifetimes, (text) => this.report(text));
+    this.lifetimes = new ExpiryChecker({ nowMs, count: (what) => rig.world.count(what) });
+    this.ticks = new ScheduleTickChecker(rig, this.lifetimes, (text) => this.report(text));
   }
 
   /** Creates the topics, and starts the worker and the checks. `order` is that of the replicas of jobs and tombstones. */
@@ -93,14 +93,14 @@ export class AgingWorkload {
       for (const text of this.lifetimes.check()) this.report(text);
       return world.sleep(LOOK_MS);
     };
-    const lookAtGroups = (): Promise<void> => this.#lookAtGroups().then(() => world.sleep(4_000));
-    this.#stops.push(repeat(check), repeat(lookAtGroups));
+    const lookAtGroups = (): Promise<void> => this.#checkGroups().then(() => world.sleep(4_000));
+    this.#stops.push(repeatUntilStopped(check), repeatUntilStopped(lookAtGroups));
     await this.#delayJob(FAR_MS);
   }
 
   async stop(): Promise<void> {
     const stopped = Promise.all([this.ticks.stop(), ...this.#stops.map((stop) => stop())]);
-    await this.#rig.world.within('the workload has stopped', WITHIN_MS, stopped);
+    await this.#rig.world.within('the workload has stopped', LIVENESS_TIMEOUT_MS, stopped);
   }
 
   report(anomaly: string): void {
@@ -109,12 +109,12 @@ export class AgingWorkload {
   }
 
   /** Makes one thing of each kind. */
-  async makeAll(): Promise<void> {
+  async createOneOfEach(): Promise<void> {
     await Promise.all([
       this.#sendRecord('sent'),
       this.#sendRecord('appended'),
       this.#deleteKey(),
-      this.makePoint(),
+      this.createRestorePoint(),
       this.#deleteTopic(),
       this.#leaveGroup(),
       this.#delayJob(LIFETIME_MS),
@@ -123,34 +123,34 @@ export class AgingWorkload {
   }
 
   /** Goes on making things while `during` runs. */
-  async makingThings(during: () => Promise<void>): Promise<void> {
+  async keepCreatingDuring(during: () => Promise<void>): Promise<void> {
     const { world } = this.#rig;
-    const stop = repeat(async () => {
-      await Promise.all([this.makeAll(), world.sleep(ROUND_MS)]);
+    const stop = repeatUntilStopped(async () => {
+      await Promise.all([this.createOneOfEach(), world.sleep(ROUND_MS)]);
     });
     await during();
-    await world.within('all things are made', 2 * WITHIN_MS, stop());
+    await world.within('all things are made', 2 * LIVENESS_TIMEOUT_MS, stop());
   }
 
   /** Runs an outage. Calls that overlap with it may fail, and things may be late. */
-  async suffering(outage: () => Promise<void>): Promise<void> {
+  async duringOutage(outage: () => Promise<void>): Promise<void> {
     this.#outageEdges++;
-    await this.lifetimes.excusing(outage);
+    await this.lifetimes.exemptDuring(outage);
     this.#outageEdges++;
   }
 
   /** Runs `during`, in which no majority has the right time. What is made in it gets its full lifetime afterwards. */
   async withoutTrueTime(during: () => Promise<void>): Promise<void> {
     this.#knowsTime = false;
-    this.ticks.stopJudgingTimes();
+    this.ticks.stopCheckingTimes();
     this.lifetimes.forgetRunning();
-    await this.lifetimes.excusing(during);
+    await this.lifetimes.exemptDuring(during);
     this.#knowsTime = true;
     // The cluster notices only afterwards that it has dated these things in the future.
     for (const add of this.#postponed.splice(0)) add();
   }
 
-  makePoint(): Promise<void> {
+  createRestorePoint(): Promise<void> {
     const { cluster, client } = this.#rig;
     return this.#make('restore point', LIFETIME_MS, async () => {
       const { id, timeMs } = await client.admin.backups.create();
@@ -233,7 +233,7 @@ export class AgingWorkload {
     this.#stops.push(() => queue.close({ timeoutMs: 0 }));
   }
 
-  async #lookAtGroups(): Promise<void> {
+  async #checkGroups(): Promise<void> {
     const known = [...this.#groups];
     await this.#attempt('the list of groups', async () => {
       const { groups, missingBrokers } = await this.#rig.client.admin.listGroups();
@@ -269,13 +269,17 @@ export class AgingWorkload {
     });
   }
 
-  #checkDate(kind: Kind, name: string, stampMs: number, sinceMs: number): void {
+  #checkDate(kind: ExpiringKind, name: string, stampMs: number, sinceMs: number): void {
     const offMs = stampMs - Math.min(Math.max(stampMs, sinceMs), this.#nowMs());
-    if (this.#knowsTime && Math.abs(offMs) > TOLERANCE_MS)
+    if (this.#knowsTime && Math.abs(offMs) > CLOCK_TOLERANCE_MS)
       this.report(`misdated ${kind}: the date of ${name} is off by ${Math.round(offMs)} ms`);
   }
 
-  #make(kind: Kind, lifetimeMs: number, make: (name: string) => Promise<Made>): Promise<void> {
+  #make(
+    kind: ExpiringKind,
+    lifetimeMs: number,
+    make: (name: string) => Promise<Made>,
+  ): Promise<void> {
     const name = `${kind.replace(' ', '-')}-${this.#serial++}`;
     const beganMs = this.#nowMs();
     return this.#attempt(name, async () => {

@@ -1,7 +1,7 @@
 /** Looks at the disks of the running replicas for a record, so that a follower's early deletion is seen too. */
 import { LOG_SUFFIX } from '@relevo/log/files/file-names';
 import type { Presence } from '../../checkers/lifetimes.ts';
-import { directoryOf, segmentBatches } from '../../checkers/replica-checker.ts';
+import { replicaDirectoryOf, segmentBatches } from '../../checkers/replica-checker.ts';
 import type { ReplicaOnDisk } from '../../checkers/replica-checker.ts';
 import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
 
@@ -11,7 +11,7 @@ const RECORD_COUNT_AT = 57;
 /** Whether retention has deleted the record at this offset. */
 export function recordPresence(cluster: CheckedCluster, name: string, offset: number): Presence {
   const stored = presenceOn(cluster, name, ({ disk, dataDir }) => {
-    const directory = directoryOf(dataDir, name);
+    const directory = replicaDirectoryOf(dataDir, name);
     const files = disk.lookup(directory) === undefined ? [] : disk.list(directory);
     const first = files.find((file) => file.name.endsWith(LOG_SUFFIX));
     return first !== undefined && Number.parseInt(first.name, 10) > offset;

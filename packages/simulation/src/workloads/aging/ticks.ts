@@ -1,22 +1,22 @@
 /** A schedule whose ticks are read as they come. None may repeat (invariant E1), whatever the clocks do. */
 import { defined } from '@relevo/base/assert';
 import { tickOf } from '@relevo/client';
-import type { Lifetimes } from '../../checkers/lifetimes.ts';
-import type { Rig } from '../rig.ts';
+import type { ExpiryChecker } from '../../checkers/lifetimes.ts';
+import type { ClusterFixture } from '../rig.ts';
 
 const EVERY_MS = 3_000;
 const topic = 'ticks';
 
-export class Ticks {
+export class ScheduleTickChecker {
   /** The latest planned time that was read. */
   lastMs = 0;
   #isJudgingTimes = true;
   #close: () => Promise<void> = () => Promise.resolve();
-  readonly #rig: Rig;
-  readonly #lifetimes: Lifetimes;
+  readonly #rig: ClusterFixture;
+  readonly #lifetimes: ExpiryChecker;
   readonly #report: (anomaly: string) => void;
 
-  constructor(rig: Rig, lifetimes: Lifetimes, report: (anomaly: string) => void) {
+  constructor(rig: ClusterFixture, lifetimes: ExpiryChecker, report: (anomaly: string) => void) {
     this.#rig = rig;
     this.#lifetimes = lifetimes;
     this.#report = report;
@@ -42,7 +42,7 @@ export class Ticks {
   }
 
   /** From here on, ticks may be missed, early or late. */
-  stopJudgingTimes(): void {
+  stopCheckingTimes(): void {
     this.#isJudgingTimes = false;
   }
 

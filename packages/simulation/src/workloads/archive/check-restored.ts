@@ -1,26 +1,26 @@
 /** Checks that restored topics have the records that were committed when the backup was taken (invariant B2). */
 import { partitionName } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client';
-import type { ModelPartition, ModelPoint } from '../../checkers/archive-checker.ts';
+import type { ModelPartition, ModelRestorePoint } from '../../checkers/archive-checker.ts';
 import {
-  difference,
-  lastValues,
+  firstDifference,
+  lastValuesByKey,
   recordsIn,
-  textOf,
+  decodeLatin1,
   visibleRecords,
 } from '../../checkers/commits.ts';
 import type { PlainRecord } from '../../checkers/commits.ts';
-import { check } from '../../cluster/run.ts';
-import { WITHIN_MS } from '../../cluster/simulated-cluster.ts';
+import { assertInRun } from '../../cluster/run.ts';
+import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import type { World } from '../../world/world.ts';
 import { readUntil } from '../rig.ts';
-import type { Rig } from '../rig.ts';
-import { COMPACTED, GROUP, INPUT, OUTPUT } from '../transactions/stage.ts';
+import type { ClusterFixture } from '../rig.ts';
+import { COMPACTED_INPUT_TOPIC, GROUP, INPUT_TOPIC, OUTPUT_TOPIC } from '../transactions/stage.ts';
 
 const RETRY_MS = 100;
 
 /** Resolves with undefined if the cluster refuses the call, or does not answer. */
-export const attempt = <Result>(world: World, call: Promise<Result>): Promise<Result | undefined> =>
+export const tryCall = <Result>(world: World, call: Promise<Result>): Promise<Result | undefined> =>
   call.catch((error: unknown) => {
     if (!(error instanceof RelevoError)) throw error;
     world.note('admin', 'archive', `failed: ${error.code} ${error.message}`);
@@ -33,19 +33,19 @@ export async function withRetries<Result>(
   what: string,
   call: () => Promise<Result | undefined>,
 ): Promise<Result> {
-  const deadlineMs = world.nowMs + WITHIN_MS;
+  const deadlineMs = world.nowMs + LIVENESS_TIMEOUT_MS;
   for (;;) {
-    const result = await world.within(what, WITHIN_MS, attempt(world, call()));
+    const result = await world.within(what, LIVENESS_TIMEOUT_MS, tryCall(world, call()));
     if (result !== undefined) return result;
-    check(world.nowMs < deadlineMs, `liveness: gave up waiting until ${what}`);
+    assertInRun(world.nowMs < deadlineMs, `liveness: gave up waiting until ${what}`);
     await world.sleep(RETRY_MS);
   }
 }
 
 /** Checks that a restored partition has the restore point's records, by writing a record and reading up to it. */
-export async function checkPartition(
-  rig: Rig,
-  point: ModelPoint,
+export async function checkRestoredPartition(
+  rig: ClusterFixture,
+  point: ModelRestorePoint,
   model: ModelPartition,
   topic: string = model.topic,
 ): Promise<void> {
@@ -59,7 +59,7 @@ export async function checkPartition(
     producer.send({ topic, partition, key: newKey, value: 'new' }),
   );
   await producer.close();
-  check(last >= endOffset, `B2: ${name} has assigned offset ${last} again`);
+  assertInRun(last >= endOffset, `B2: ${name} has assigned offset ${last} again`);
   const found = await withRetries(world, `${name} is read`, async () => {
     const records: PlainRecord[] = [];
     const partitions = [{ topic, partition, from: 'earliest' as const }];
@@ -68,7 +68,7 @@ export async function checkPartition(
       { partitions, isolation: 'read_committed' },
       ({ offset, timestamp, key, value }) => {
         if (offset < endOffset)
-          records.push({ offset, timestamp, key: textOf(key), value: textOf(value) });
+          records.push({ offset, timestamp, key: decodeLatin1(key), value: decodeLatin1(value) });
         return offset >= last;
       },
     );
@@ -78,55 +78,55 @@ export async function checkPartition(
     ({ offset }) => offset >= startOffset,
   );
   const wrong = isCompacted
-    ? difference(lastValues(found), lastValues(expected))
-    : difference(found, expected);
-  check(wrong === undefined, `B2: ${name} ${wrong}`);
+    ? firstDifference(lastValuesByKey(found), lastValuesByKey(expected))
+    : firstDifference(found, expected);
+  assertInRun(wrong === undefined, `B2: ${name} ${wrong}`);
   world.count('archive: restored records read', found.length);
 }
 
 /**
  * Checks that each restored transaction is complete or absent, and that the output of the
- * read-process-write loop matches its committed offsets. Run `checkPartition` first.
+ * read-process-write loop matches its committed offsets. Run `checkRestoredPartition` first.
  */
-export async function checkTransactions(
-  old: Rig,
-  { world, client, cluster }: Rig,
-  point: ModelPoint,
+export async function checkRestoredTransactions(
+  old: ClusterFixture,
+  { world, client, cluster }: ClusterFixture,
+  point: ModelRestorePoint,
 ): Promise<void> {
   const partitionsOf = (...topics: string[]): ModelPartition[] =>
     point.partitions.filter(({ topic }) => topics.includes(topic));
-  const logOf = ({ monitor }: Rig['cluster'], at: ModelPartition): Uint8Array[] =>
+  const logOf = ({ monitor }: ClusterFixture['cluster'], at: ModelPartition): Uint8Array[] =>
     monitor.partitions.commits(at).map(({ batch }) => batch);
   const restored = (at: ModelPartition): PlainRecord[] =>
     visibleRecords(logOf(cluster, at)).filter(({ offset }) => offset < at.endOffset);
 
   // Returns the transaction that wrote a value: `t7` for the value `t7.2`.
   const nameOf = (value: string | null): string | undefined => value?.split('.')[0];
-  const written = partitionsOf(INPUT, COMPACTED);
+  const written = partitionsOf(INPUT_TOPIC, COMPACTED_INPUT_TOPIC);
   const values = new Set(written.flatMap(restored).map(({ value }) => value));
   const committed = new Set(Array.from(values, nameOf));
   for (const { value } of written.flatMap((at) => logOf(old.cluster, at).flatMap(recordsIn)))
-    check(
+    assertInRun(
       values.has(value) || !committed.has(nameOf(value)),
       `B2: point ${point.id} has a torn transaction, without ${value}`,
     );
 
-  const outputs = partitionsOf(OUTPUT)
+  const outputs = partitionsOf(OUTPUT_TOPIC)
     .flatMap(restored)
     .map(({ value }) => String(value));
   const offsets = await withRetries(world, 'the offsets are known', async () => {
-    if (cluster.unstable().length > 0) return undefined;
+    if (cluster.unstablePartitions().length > 0) return undefined;
     const { groups } = await client.admin.listGroups();
     return groups.some(({ group }) => group === GROUP)
       ? (await client.admin.describeGroup(GROUP)).partitions
       : [];
   });
-  const inputs = partitionsOf(INPUT).flatMap((at) => {
+  const inputs = partitionsOf(INPUT_TOPIC).flatMap((at) => {
     const next = offsets.find(({ partition }) => partition === at.partition)?.offset ?? 0;
     return restored(at).flatMap(({ offset, value }) => (offset < next ? String(value) : []));
   });
   const [consumed, produced] = [inputs, outputs].map((each) => each.sort().join());
-  check(
+  assertInRun(
     consumed === produced,
     `B2: the offsets of point ${point.id} cover ${consumed}, but its outputs are ${produced}`,
   );

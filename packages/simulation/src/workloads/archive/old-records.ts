@@ -3,19 +3,24 @@ import { partitionName } from '@relevo/base/ids';
 import { RelevoError } from '@relevo/client';
 import type { LiveTopic } from '@relevo/controller/image';
 import { pointerOf } from '@relevo/controller/parts/archive';
-import { difference, recordsIn, textOf, visibleRecords } from '../../checkers/commits.ts';
+import {
+  firstDifference,
+  recordsIn,
+  decodeLatin1,
+  visibleRecords,
+} from '../../checkers/commits.ts';
 import type { PlainRecord } from '../../checkers/commits.ts';
 import { storedBatches } from '../../checkers/replica-checker.ts';
-import { check } from '../../cluster/run.ts';
+import { assertInRun } from '../../cluster/run.ts';
 import type { Prng } from '../../world/prng.ts';
-import type { Rig } from '../rig.ts';
-import { attempt } from './check-restored.ts';
+import type { ClusterFixture } from '../rig.ts';
+import { tryCall } from './check-restored.ts';
 
 const READ_MS = 1_000;
 
 /** Reads tiered records at a random offset and checks them. The topic must have no renames or unclean elections. */
-export async function readOldRecords(
-  { world, cluster, client }: Rig,
+export async function readTieredRecords(
+  { world, cluster, client }: ClusterFixture,
   image: LiveTopic,
   prng: Prng,
 ): Promise<void> {
@@ -28,7 +33,7 @@ export async function readOldRecords(
   const { disk, dataDir } = cluster.replica(leader.broker);
   const localStart = storedBatches(disk, dataDir, name)[0]?.baseOffset ?? leader.highWatermark;
   const isCovered = localStart <= Math.max(endOffset, leader.logStartOffset);
-  check(
+  assertInRun(
     isCovered || cluster.damage.has(leader.broker),
     `B1: ${name} is uploaded up to ${endOffset}, but its leader's disk starts at ${localStart}`,
   );
@@ -55,18 +60,21 @@ export async function readOldRecords(
   void world.sleep(READ_MS).then(() => consumer.close());
   try {
     for await (const { offset, timestamp, key, value } of consumer)
-      if (found.push({ offset, timestamp, key: textOf(key), value: textOf(value) }) > more.length)
+      if (
+        found.push({ offset, timestamp, key: decodeLatin1(key), value: decodeLatin1(value) }) >
+        more.length
+      )
         break;
   } catch (error) {
     if (!(error instanceof RelevoError)) throw error;
-    const isDamage = error.code === 'CORRUPT_RECORDS' && cluster.damage.injured.size > 0;
-    check(
+    const isDamage = error.code === 'CORRUPT_RECORDS' && cluster.damage.corruptedNodes.size > 0;
+    assertInRun(
       isDamage || isDeleted(from),
       `B1: a reader of ${name}@${from} has failed: ${error.message}`,
     );
   }
-  const wrong = difference(found, expected().slice(0, found.length));
-  check(wrong === undefined, `B1: a reader of ${name}@${from} ${wrong}`);
+  const wrong = firstDifference(found, expected().slice(0, found.length));
+  assertInRun(wrong === undefined, `B1: a reader of ${name}@${from} ${wrong}`);
   world.count(
     'archive: remote records read',
     found.filter(({ offset }) => offset < localStart).length,
@@ -79,13 +87,13 @@ export async function readOldRecords(
     at: timestamp,
     timeoutMs: READ_MS,
   });
-  const [answer] = (await attempt(world, lookup)) ?? [];
+  const [answer] = (await tryCall(world, lookup)) ?? [];
   const { offset } =
     log()
       .flatMap(recordsIn)
       .find((each) => each.timestamp >= timestamp) ?? first;
   if (answer === undefined || isDeleted(offset)) return;
-  check(
+  assertInRun(
     answer.offset === offset,
     `B1: ${name} finds time ${timestamp} at ${answer.offset}, not at ${offset}`,
   );

@@ -1,24 +1,28 @@
 /** An empty cluster that restores a backup under faults, while the original cluster keeps running. */
 import { defined } from '@relevo/base/assert';
-import type { ArchiveChecker, ModelPoint } from '../../checkers/archive-checker.ts';
+import type { ArchiveChecker, ModelRestorePoint } from '../../checkers/archive-checker.ts';
 import { CheckedCluster } from '../../cluster/checked-cluster.ts';
 import type { ClusterOptions } from '../../cluster/simulated-cluster.ts';
 import type { Prng } from '../../world/prng.ts';
 import { drawStoreFaults } from '../../world/simulated-store.ts';
-import type { Rig } from '../rig.ts';
+import type { ClusterFixture } from '../rig.ts';
 import { connectClient } from '../workload.ts';
-import { checkPartition, checkTransactions, withRetries } from './check-restored.ts';
+import {
+  checkRestoredPartition,
+  checkRestoredTransactions,
+  withRetries,
+} from './check-restored.ts';
 
-export interface RestoredCluster extends Rig {
-  readonly point: ModelPoint;
+export interface RestoredCluster extends ClusterFixture {
+  readonly point: ModelRestorePoint;
 }
 
 /** Picks a complete restore point. It prefers those taken during a transaction's commit, because they are rare. */
-export function pickPoint(
-  { cluster }: Rig,
+export function pickRestorePoint(
+  { cluster }: ClusterFixture,
   checker: ArchiveChecker,
   prng: Prng,
-): ModelPoint | undefined {
+): ModelRestorePoint | undefined {
   const listed = [...cluster.image.points.keys()].flatMap((id) => checker.points.get(id) ?? []);
   return prng
     .shuffled(listed.filter(({ isPartial }) => !isPartial))
@@ -26,7 +30,7 @@ export function pickPoint(
 }
 
 export async function restoreCluster(
-  old: Rig,
+  old: ClusterFixture,
   checker: ArchiveChecker,
   options: ClusterOptions,
 ): Promise<RestoredCluster> {
@@ -57,25 +61,25 @@ export async function restoreCluster(
     const restoredFrom = (): string | undefined => cluster.image.archive?.restoredFrom || undefined;
     if (restoredFrom() === undefined)
       await client.admin.backups.restoreCluster(
-        defined(pickPoint(old, checker, prng), 'the last point stays').id,
+        defined(pickRestorePoint(old, checker, prng), 'the last point stays').id,
         { wait: false },
       );
     return restoredFrom();
   });
   const point = defined(checker.points.get(id), 'the point was listed');
   const restored = { world, cluster, client, point };
-  await Promise.all([faults, checkCluster(restored)]);
-  await cluster.untilWhole();
-  await checkTransactions(old, restored, point);
+  await Promise.all([faults, checkRestoredCluster(restored)]);
+  await cluster.untilFullyHealthy();
+  await checkRestoredTransactions(old, restored, point);
   world.count('archive: clusters restored');
   world.count('archive: clusters restored during a commit', Math.sign(point.decided.size));
   return restored;
 }
 
-export async function checkCluster(restored: RestoredCluster): Promise<void> {
+export async function checkRestoredCluster(restored: RestoredCluster): Promise<void> {
   const { point } = restored;
   const ofUsers = point.partitions.filter(({ topic }) => !topic.startsWith('__'));
-  await Promise.all(ofUsers.map((model) => checkPartition(restored, point, model)));
+  await Promise.all(ofUsers.map((model) => checkRestoredPartition(restored, point, model)));
 }
 
 async function disturb(
@@ -95,7 +99,7 @@ async function disturb(
     kill: () => crash([id], 'keep'),
     powerCut: () => crash([id], 'lose'),
     powerCutAll: () => crash(cluster.ids, 'lose'),
-    isolate: () => cluster.cut(id, { out: true, into: true }, []),
+    isolate: () => cluster.isolate(id, { out: true, into: true }, []),
     storeOutage: () => store.outage({ host: cluster.hostOf(id) }),
     flakyStore: () =>
       store.degrade(drawStoreFaults(prng), ({ host }) => cluster.hosts.includes(host)),

@@ -1,15 +1,15 @@
 /** Compares what the HTTP clients saw with the committed records of a topic, which are in order for each partition. */
-import type { KeyedRequest, Placed, Take } from './http-history.ts';
+import type { KeyedRequest, PlacedRecord, LeasedRead } from './http-history.ts';
 
 /** The tolerance in comparisons of lease times, because a coordinator's clock runs slightly fast or slow. */
 const DRIFT_MS = 1;
 
-export function* checkKeys(
+export function* checkIdempotencyKeys(
   requests: readonly KeyedRequest[],
-  log: readonly Placed[],
+  log: readonly PlacedRecord[],
 ): Generator<string> {
   const sent = new Set(requests.flatMap(({ values }) => values));
-  const stored = new Map<string, Placed>();
+  const stored = new Map<string, PlacedRecord>();
   for (const record of log) {
     if (!sent.has(record.value)) yield `H1: ${show(record)} was refused or never sent`;
     if (stored.has(record.value)) yield `H1: ${show(record)} is a duplicate`;
@@ -24,8 +24,11 @@ export function* checkKeys(
 }
 
 /** Checks the leased reads of one HTTP consumer group against the log: no skips, no reordering, no shared leases. */
-export function* checkTakes(takes: readonly Take[], log: readonly Placed[]): Generator<string> {
-  const holders = new Map(log.map((record): [string, Take[]] => [show(record), []]));
+export function* checkLeasedReads(
+  takes: readonly LeasedRead[],
+  log: readonly PlacedRecord[],
+): Generator<string> {
+  const holders = new Map(log.map((record): [string, LeasedRead[]] => [show(record), []]));
   for (const take of takes) {
     for (const [at, record] of take.records.entries()) {
       const others = holders.get(show(record));
@@ -38,11 +41,11 @@ export function* checkTakes(takes: readonly Take[], log: readonly Placed[]): Gen
     }
   }
   /** For each partition, the HTTP reads that returned the previous record of its log. */
-  const previous = new Map<number, readonly Take[]>();
+  const previous = new Map<number, readonly LeasedRead[]>();
   for (const record of log) {
     const its = holders.get(show(record)) ?? [];
     for (const [at, take] of its.entries()) {
-      const follows = (other: Take): boolean =>
+      const follows = (other: LeasedRead): boolean =>
         other === take || other.commitSentMs < take.answeredMs;
       if (previous.get(record.partition)?.some(follows) === false)
         yield `H2: take ${take.id} has skipped the record before ${show(record)}`;
@@ -53,14 +56,21 @@ export function* checkTakes(takes: readonly Take[], log: readonly Placed[]): Gen
 }
 
 /** The records for which no client has sent a commit. */
-export function unprocessed(takes: readonly Take[], log: readonly Placed[]): string[] {
+export function uncommittedRecords(
+  takes: readonly LeasedRead[],
+  log: readonly PlacedRecord[],
+): string[] {
   const committing = takes.filter(({ commitSentMs }) => commitSentMs < Infinity);
   const done = new Set(committing.flatMap(({ records }) => records.map(show)));
   return log.map(show).filter((record) => !done.has(record));
 }
 
 /** Checks that two HTTP reads of the same record did not both commit it, or both hold its lease at once. */
-function* checkRivals(first: Take, second: Take, record: Placed): Generator<string> {
+function* checkRivals(
+  first: LeasedRead,
+  second: LeasedRead,
+  record: PlacedRecord,
+): Generator<string> {
   const both = `the takes ${first.id} and ${second.id} of ${show(record)}`;
   if (first.commitConfirmedMs < second.askedMs) yield `H2: a commit came between ${both}`;
   if (Math.max(first.commitConfirmedMs, second.commitConfirmedMs) < Infinity)
@@ -76,8 +86,8 @@ function* checkRivals(first: Take, second: Take, record: Placed): Generator<stri
 }
 
 /** Until when an HTTP reader is sure to hold its records exclusively: until its lease expires or it commits. */
-const leasedUntil = ({ askedMs, leaseMs, commitSentMs }: Take): number =>
+const leasedUntil = ({ askedMs, leaseMs, commitSentMs }: LeasedRead): number =>
   Math.min(askedMs + leaseMs - DRIFT_MS, commitSentMs);
 
-const show = (record: Placed | undefined): string =>
+const show = (record: PlacedRecord | undefined): string =>
   record === undefined ? 'nothing' : `"${record.value}" at ${record.partition}@${record.offset}`;

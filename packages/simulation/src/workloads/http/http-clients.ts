@@ -1,33 +1,33 @@
 /** Simulated clients of the HTTP API. Each request goes to a random broker, and some are sent twice at once. */
 import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
-import type { Taken } from '@relevo/node/peers/calls/stateless';
-import { JOBS, QUEUE, jobName } from '../queues/queue-stage.ts';
+import type { TakenRanges } from '@relevo/node/peers/calls/stateless';
+import { JOBS_TOPIC, QUEUE_NAME, jobName } from '../queues/queue-stage.ts';
 import type { QueueActor } from '../queues/queue-stage.ts';
-import { outcomeOf, workOn } from '../queues/work.ts';
+import { outcomeOf, workOnJob } from '../queues/work.ts';
 import { pause } from '../stage.ts';
 import type { Actor } from '../stage.ts';
-import type { KeyedRequest, Take } from './http-history.ts';
-import { request } from './simulated-door.ts';
+import type { KeyedRequest, LeasedRead } from './http-history.ts';
+import { sendHttpRequest } from './simulated-door.ts';
 
 const RETRY_MS = 100;
 const WAITS_MS = [0, 300, 600];
 
 export interface Reading {
   readonly topic: string;
-  readonly takes: Take[];
+  readonly takes: LeasedRead[];
   readonly coordinatorEpoch: () => number | undefined;
 }
 
 /** Sends HTTP requests with idempotency keys during the faults. Afterwards it retries each until it succeeds. */
-export async function sendWithKeys(
+export async function sendWithIdempotencyKeys(
   actor: Actor,
   topic: string,
   requests: KeyedRequest[],
 ): Promise<void> {
   const { stage, prng } = actor;
   const attempt = async ({ key, values, answers }: KeyedRequest): Promise<boolean> => {
-    const answer = await request(actor, 'send', { topic, key, values });
+    const answer = await sendHttpRequest(actor, 'send', { topic, key, values });
     if (answer.code === 'NONE') answers.push(answer.output);
     else await backOff(actor, answer);
     return answer.code === 'NONE';
@@ -36,7 +36,7 @@ export async function sendWithKeys(
     while (!(await attempt(keyed)));
   };
   const reuse = async ({ key }: KeyedRequest): Promise<void> => {
-    const answer = await request(actor, 'send', { topic, key, values: ['another body'] });
+    const answer = await sendHttpRequest(actor, 'send', { topic, key, values: ['another body'] });
     if (answer.code === 'NONE') throw new Error(`H1: ${key} was accepted for other records`);
     if (answer.code !== 'INVALID_REQUEST') await backOff(actor, answer);
   };
@@ -58,7 +58,7 @@ export async function sendWithKeys(
 }
 
 /** Consumes and commits records over HTTP. During faults, some commits are left out or sent too late. */
-export async function takeRecords(
+export async function consumeOverHttp(
   actor: Actor,
   { topic, takes, coordinatorEpoch }: Reading,
 ): Promise<void> {
@@ -71,7 +71,7 @@ export async function takeRecords(
     ];
     const limit = stage.phase === 'ending' ? 100 : prng.pick([1, 3, 100]);
     const wanted = { group: `${topic}-takers`, topic, limit, leaseMs, waitMs: prng.pick(WAITS_MS) };
-    const answer = await request(actor, 'take', { ...wanted, start: 'earliest' });
+    const answer = await sendHttpRequest(actor, 'take', { ...wanted, start: 'earliest' });
     if (answer.code !== 'NONE') await backOff(actor, answer);
     else if (answer.output !== undefined) {
       const { records, taken } = answer.output;
@@ -96,11 +96,11 @@ export async function takeRecords(
   }
 }
 
-async function commit(actor: Actor, take: Take, taken: Taken): Promise<void> {
+async function commit(actor: Actor, take: LeasedRead, taken: TakenRanges): Promise<void> {
   const { world } = actor.stage;
   take.commitSentMs = Math.min(take.commitSentMs, world.nowMs);
   for (;;) {
-    const answer = await request(actor, 'commit', taken);
+    const answer = await sendHttpRequest(actor, 'commit', taken);
     if (answer.code === 'NONE') break;
     if (answer.code === 'INVALID_RECORD_STATE') return;
     await backOff(actor, answer);
@@ -113,20 +113,23 @@ export async function workOverHttp(actor: QueueActor): Promise<void> {
   const { prng } = actor;
   for (;;) {
     const wanted = {
-      group: QUEUE,
-      topic: JOBS,
+      group: QUEUE_NAME,
+      topic: JOBS_TOPIC,
       limit: prng.integer(1, 4),
       waitMs: prng.pick(WAITS_MS),
     };
-    const answer = await request(actor, 'takeJobs', wanted);
+    const answer = await sendHttpRequest(actor, 'takeJobs', wanted);
     if (answer.code !== 'NONE') await backOff(actor, answer);
     const working = (answer.code === 'NONE' ? answer.output : []).map(({ lock, ...job }) =>
-      workOn(actor, {
+      workOnJob(actor, {
         ...job,
         job: jobName(lock.partition, lock.offset),
         can: ['renew', 'details'],
         send: async (decision) =>
-          outcomeOf((await request(actor, 'acknowledge', { group: QUEUE, lock, decision })).code),
+          outcomeOf(
+            (await sendHttpRequest(actor, 'acknowledge', { group: QUEUE_NAME, lock, decision }))
+              .code,
+          ),
       }),
     );
     await Promise.all(working);

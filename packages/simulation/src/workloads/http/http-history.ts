@@ -1,6 +1,6 @@
 /** The requests and responses of the HTTP clients. Times are simulated milliseconds; Infinity means "not yet". */
 
-export interface Placed {
+export interface PlacedRecord {
   readonly partition: number;
   readonly offset: number;
   readonly value: string;
@@ -12,12 +12,12 @@ export interface KeyedRequest {
   /** The values of the request's records. Each is unique in the run. */
   readonly values: readonly string[];
   /** The receipts of each attempt that succeeded. */
-  readonly answers: (readonly Placed[])[];
+  readonly answers: (readonly PlacedRecord[])[];
 }
 
-export interface Take {
+export interface LeasedRead {
   readonly id: string;
-  readonly records: readonly Placed[];
+  readonly records: readonly PlacedRecord[];
   readonly askedMs: number;
   readonly answeredMs: number;
   readonly leaseMs: number;

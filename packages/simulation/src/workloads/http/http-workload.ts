@@ -3,13 +3,13 @@ import { partitionName } from '@relevo/base/ids';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { committedRecords } from '../../checkers/logged.ts';
 import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
-import { report } from '../../cluster/run.ts';
-import type { Rig } from '../rig.ts';
-import { bootActor, stageOf, untilDone } from '../stage.ts';
-import { checkKeys, checkTakes, unprocessed } from './check-http.ts';
-import { sendWithKeys, takeRecords } from './http-clients.ts';
+import { failOnAnomalies } from '../../cluster/run.ts';
+import type { ClusterFixture } from '../rig.ts';
+import { bootActor, createWorkloadContext, untilDone } from '../stage.ts';
+import { checkIdempotencyKeys, checkLeasedReads, uncommittedRecords } from './check-http.ts';
+import { sendWithIdempotencyKeys, consumeOverHttp } from './http-clients.ts';
 import type { Reading } from './http-clients.ts';
-import type { KeyedRequest, Placed } from './http-history.ts';
+import type { KeyedRequest, PlacedRecord } from './http-history.ts';
 
 const KEYED = 'payments';
 const LOOK_MS = 200;
@@ -21,17 +21,17 @@ interface HttpOptions {
 }
 
 /** The returned function ends the workload, and rejects if it finds an anomaly. */
-export async function startHttp(
-  { world, cluster, client }: Rig,
+export async function startHttpWorkload(
+  { world, cluster, client }: ClusterFixture,
   { brokers, transactional }: HttpOptions,
 ): Promise<() => Promise<void>> {
   const prng = world.prng.split('http');
-  const stage = stageOf(world, brokers);
+  const stage = createWorkloadContext(world, brokers);
   await client.admin.createTopic({ topic: KEYED, partitions: prng.integer(1, 3) });
   const requests: KeyedRequest[] = [];
   let isSending = true;
   bootActor({ stage, prng, name: 'http-sender' }, async (actor) => {
-    await sendWithKeys(actor, KEYED, requests);
+    await sendWithIdempotencyKeys(actor, KEYED, requests);
     isSending = false;
   });
   const coordinatorEpoch = (): number | undefined =>
@@ -43,31 +43,32 @@ export async function startHttp(
   }));
   for (const reading of readings) {
     for (const name of [`${reading.topic}-taker-a`, `${reading.topic}-taker-b`])
-      bootActor({ stage, prng, name }, (actor) => takeRecords(actor, reading));
+      bootActor({ stage, prng, name }, (actor) => consumeOverHttp(actor, reading));
   }
   const missing = (): string[] => {
     if (isSending) return ['a request with an idempotency key does not succeed'];
-    const reasons = [...cluster.unhealthy(), ...cluster.unstable()];
+    const reasons = [...cluster.healthProblems(), ...cluster.unstablePartitions()];
     if (reasons.length > 0) return reasons;
     return readings.flatMap(({ topic, takes }) =>
-      unprocessed(takes, committedIn(cluster, topic)).map(
+      uncommittedRecords(takes, committedIn(cluster, topic)).map(
         (record) => `${record} of ${topic} is not taken`,
       ),
     );
   };
   function* check(): Generator<string> {
-    yield* checkKeys(requests, committedIn(cluster, KEYED));
-    for (const { topic, takes } of readings) yield* checkTakes(takes, committedIn(cluster, topic));
+    yield* checkIdempotencyKeys(requests, committedIn(cluster, KEYED));
+    for (const { topic, takes } of readings)
+      yield* checkLeasedReads(takes, committedIn(cluster, topic));
   }
   return async () => {
     stage.phase = 'ending';
     await untilDone(stage, LOOK_MS, missing, check);
-    report(check());
+    failOnAnomalies(check());
     world.tally.acknowledged += requests.length;
   };
 }
 
-function committedIn(cluster: CheckedCluster, topic: string): Placed[] {
+function committedIn(cluster: CheckedCluster, topic: string): PlacedRecord[] {
   const logs = cluster.logs();
   return cluster.partitions(topic).flatMap((_, partition) => {
     const log = logs.get(partitionName(topic, partition)) ?? [];

@@ -9,31 +9,31 @@ import type { ErrorCode } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
 import type { Codec, Method } from '@relevo/base/ports';
 import type { StatelessServices } from '@relevo/http-server/stateless/create-stateless';
-import type { GroupTake } from '@relevo/http-server/stateless/group-takes';
-import type { JobLock, JobTake } from '@relevo/http-server/stateless/job-takes';
-import type { Component } from '@relevo/node/component';
-import type { Taken } from '@relevo/node/peers/calls/stateless';
+import type { GroupTakeRequest } from '@relevo/http-server/stateless/group-takes';
+import type { JobLock, JobTakeRequest } from '@relevo/http-server/stateless/job-takes';
+import type { NodeComponent } from '@relevo/node/component';
+import type { TakenRanges } from '@relevo/node/peers/calls/stateless';
 import type { BrokerParts } from '@relevo/server/node-types';
 import type { Caller } from '@relevo/services/core/caller';
-import type { Decision } from '../queues/queue-history.ts';
+import type { WorkerDecision } from '../queues/queue-history.ts';
 import { textOf } from '../queues/queue-logs.ts';
 import { actionOf } from '../queues/relay-worker.ts';
 import type { Actor } from '../stage.ts';
-import type { Placed } from './http-history.ts';
+import type { PlacedRecord } from './http-history.ts';
 
 /** The input and output of each operation. */
 interface Operations {
-  send: [{ topic: string; key: string; values: readonly string[] }, Placed[]];
+  send: [{ topic: string; key: string; values: readonly string[] }, PlacedRecord[]];
   take: [
-    Omit<GroupTake, 'signal' | 'reservation'>,
-    { records: Placed[]; taken: Taken } | undefined,
+    Omit<GroupTakeRequest, 'signal' | 'reservation'>,
+    { records: PlacedRecord[]; taken: TakenRanges } | undefined,
   ];
-  commit: [Taken, void];
+  commit: [TakenRanges, void];
   takeJobs: [
-    Omit<JobTake, 'signal' | 'reservation'>,
+    Omit<JobTakeRequest, 'signal' | 'reservation'>,
     { value: string; attempt: number; lock: JobLock }[],
   ];
-  acknowledge: [{ group: string; lock: JobLock; decision: Decision }, void];
+  acknowledge: [{ group: string; lock: JobLock; decision: WorkerDecision }, void];
 }
 
 type Name = keyof Operations;
@@ -44,13 +44,13 @@ interface Request<Of extends Name> {
   readonly input: Operations[Of][0];
 }
 
-export type Answer<Of extends Name> =
+export type HttpResult<Of extends Name> =
   | { readonly code: 'NONE'; readonly output: Operations[Of][1] }
   | { readonly code: Exclude<ErrorCode, 'NONE'>; readonly message: string };
 
 const NO_ANSWER = { code: 'REQUEST_TIMED_OUT', message: 'there was no answer' } as const;
 
-export function simulatedDoor({ stateless, fetchBudget }: BrokerParts): Component {
+export function simulatedDoor({ stateless, fetchBudget }: BrokerParts): NodeComponent {
   const served = route(method(), (request, stream, { principal, listener, address }) => {
     const caller = { principal, listener, address, clientId: '', protocol: 'http' };
     const ending = new AbortController();
@@ -65,14 +65,14 @@ export function simulatedDoor({ stateless, fetchBudget }: BrokerParts): Componen
 }
 
 /** Sends a simulated HTTP request to a random broker. During the faults, it sometimes disconnects early. */
-export async function request<Of extends Name>(
+export async function sendHttpRequest<Of extends Name>(
   { ports, prng, stage }: Actor,
   name: Of,
   input: Operations[Of][0],
-): Promise<Answer<Of>> {
+): Promise<HttpResult<Of>> {
   const isHasty = stage.phase !== 'ending' && prng.chance(0.1);
   const channel = ports.transport.dial(prng.pick(stage.brokers));
-  const answer = await new Promise<Answer<Of>>((resolve) => {
+  const answer = await new Promise<HttpResult<Of>>((resolve) => {
     const onEnd = (): void => resolve(NO_ANSWER);
     ports.timers.after(isHasty ? prng.exponential(10) : 1_000, onEnd);
     channel.subscribe(method<Of>(), { name, input }, { onMessage: resolve, onEnd });
@@ -87,7 +87,7 @@ export async function request<Of extends Name>(
 async function answerOf<Of extends Name>(
   handlers: Handlers,
   { name, input }: Request<Of>,
-): Promise<Answer<Of>> {
+): Promise<HttpResult<Of>> {
   try {
     return { code: 'NONE', output: await handlers[name](input) };
   } catch (error) {
@@ -99,7 +99,7 @@ async function answerOf<Of extends Name>(
 const handlersOf = (
   { keyedSends, groupTakes, jobTakes }: StatelessServices,
   caller: Caller,
-  call: Pick<JobTake, 'signal' | 'reservation'>,
+  call: Pick<JobTakeRequest, 'signal' | 'reservation'>,
 ): Handlers => ({
   send: async ({ topic, key, values }) => {
     const source = values.map((value) => utf8Encode(value));
@@ -134,7 +134,7 @@ const handlersOf = (
     jobTakes.acknowledge(caller, group, lock, actionOf(decision)),
 });
 
-const method = <Of extends Name>(): Method<Request<Of>, Answer<Of>, 'serverStream'> => ({
+const method = <Of extends Name>(): Method<Request<Of>, HttpResult<Of>, 'serverStream'> => ({
   path: '/simulation.Http/Request',
   kind: 'serverStream',
   audience: 'client',

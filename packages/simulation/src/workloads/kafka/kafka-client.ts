@@ -12,7 +12,7 @@ import type { MetadataResponse } from '@relevo/kafka-protocol/gen/metadata-respo
 import type { Account } from '../../checkers/revocations.ts';
 import type { Prng } from '../../world/prng.ts';
 import { KafkaDisconnected, KafkaLink } from './kafka-link.ts';
-import type { KafkaApi, Software } from './kafka-link.ts';
+import type { KafkaApi, ClientSoftware } from './kafka-link.ts';
 
 /** The first version of the Metadata API that returns topic ids. */
 const TOPIC_IDS_FROM = 10;
@@ -34,7 +34,7 @@ export interface KafkaClientOptions {
   readonly bootstrap: readonly string[];
   readonly clientId: string;
   /** The real client that this one claims to be in ApiVersions, and whose rules its producer follows. */
-  readonly software?: Software;
+  readonly software?: ClientSoftware;
   /** The rack that the client names in its fetches (`client.rack`). Default: none. */
   readonly rack?: string;
   /** Logs in with PLAIN. Default: no login. */
@@ -82,7 +82,7 @@ export class KafkaClient {
     return this.#options.ports;
   }
 
-  get software(): Software | undefined {
+  get software(): ClientSoftware | undefined {
     return this.#options.software;
   }
 
@@ -95,7 +95,7 @@ export class KafkaClient {
   }
 
   /** Reports that a broker has violated the protocol or one of its guarantees. */
-  wrong(error: unknown): void {
+  reportViolation(error: unknown): void {
     this.#options.onWrong(error);
   }
 
@@ -176,7 +176,7 @@ export class KafkaClient {
       const request = metadataRequest({ topics: names, allowAutoTopicCreation: false });
       this.#learned(await link.call(MetadataApi, request), link.versionOf(MetadataApi));
     } catch (error) {
-      if (!(error instanceof KafkaDisconnected)) this.wrong(error);
+      if (!(error instanceof KafkaDisconnected)) this.reportViolation(error);
     }
   }
 
@@ -230,7 +230,7 @@ export class KafkaClient {
         const last = knowsIds ? max : Math.min(max, TOPIC_NAMES_TO.get(apiKey) ?? max);
         return Math.min(Math.max(drawn, min), last);
       },
-      onWrong: (error) => this.wrong(error),
+      onWrong: (error) => this.reportViolation(error),
       onEnd: () => this.#links.delete(address),
     });
   }

@@ -24,7 +24,7 @@ const SESSION_ERRORS: readonly number[] = [70, 71, 106];
 const OUT_OF_RANGE = 1;
 
 /** Thrown when a fetched batch has a wrong CRC. */
-export class DamagedBatch extends Error {
+export class CorruptBatchError extends Error {
   override readonly name = 'DamagedBatch';
 }
 
@@ -36,7 +36,7 @@ export interface KafkaRecord {
 }
 
 /** The position from which a partition is fetched next. */
-export interface Position {
+export interface FetchPosition {
   readonly offset: number;
   /** The leader epoch of the record before `offset`, or -1 if it is unknown. */
   readonly epoch: number;
@@ -45,7 +45,7 @@ export interface Position {
 export interface FetchedPartition {
   readonly partition: number;
   readonly records: readonly KafkaRecord[];
-  readonly next: Position;
+  readonly next: FetchPosition;
   readonly isOutOfRange: boolean;
 }
 
@@ -56,22 +56,22 @@ interface Session {
   readonly known: Map<number, FetchPartition>;
 }
 
-export interface KafkaFetchesOptions {
+export interface KafkaFetcherOptions {
   readonly topic: string;
   readonly maxWaitMs: number;
   /** `isolation.level=read_committed`. Default: false. */
   readonly isCommittedOnly?: boolean;
 }
 
-export class KafkaFetches {
+export class KafkaFetcher {
   readonly #client: KafkaClient;
-  readonly #options: KafkaFetchesOptions;
+  readonly #options: KafkaFetcherOptions;
   readonly #hasSessions: boolean;
   readonly #sessions = new Map<number, Session>();
   /** The preferred read replica of each partition. As in Java's client, it is used until a fetch fails. */
   readonly #followers = new Map<number, number>();
 
-  constructor(client: KafkaClient, options: KafkaFetchesOptions) {
+  constructor(client: KafkaClient, options: KafkaFetcherOptions) {
     this.#client = client;
     this.#options = options;
     this.#hasSessions = client.prng.chance(0.6);
@@ -86,7 +86,7 @@ export class KafkaFetches {
   /** Sends a Fetch to a broker. Unchanged partitions may be left out. Rejects if the connection fails. */
   async fetch(
     node: number,
-    wanted: ReadonlyMap<number, Position>,
+    wanted: ReadonlyMap<number, FetchPosition>,
   ): Promise<readonly FetchedPartition[]> {
     const session = this.#sessions.get(node) ?? { id: 0, epoch: 0, known: new Map() };
     // If anything goes wrong, the next request begins a new session.
@@ -106,7 +106,7 @@ export class KafkaFetches {
     return this.#read(response, wanted);
   }
 
-  #request(session: Session, wanted: ReadonlyMap<number, Position>): FetchRequest {
+  #request(session: Session, wanted: ReadonlyMap<number, FetchPosition>): FetchRequest {
     const { topic, maxWaitMs } = this.#options;
     const leaders = this.#client.leaders(topic);
     const partitions = [...wanted].map(([partition, { offset, epoch }]) =>
@@ -143,7 +143,7 @@ export class KafkaFetches {
 
   async #read(
     { errorCode, responses }: FetchResponse,
-    wanted: ReadonlyMap<number, Position>,
+    wanted: ReadonlyMap<number, FetchPosition>,
   ): Promise<readonly FetchedPartition[]> {
     const { topic } = this.#options;
     const fetched: FetchedPartition[] = [];
@@ -172,7 +172,7 @@ export class KafkaFetches {
     return fetched;
   }
 
-  async #readPartition(data: PartitionData, from: Position): Promise<FetchedPartition> {
+  async #readPartition(data: PartitionData, from: FetchPosition): Promise<FetchedPartition> {
     const { partitionIndex: partition, divergingEpoch, records } = data;
     const bytes = records ?? new Uint8Array(0);
     if (divergingEpoch.endOffset >= 0) {
@@ -186,7 +186,9 @@ export class KafkaFetches {
     for (const { at, sizeInBytes, complete } of batchesOf(bytes)) {
       if (!complete) break;
       if (!verifyCrc(bytes, at, sizeInBytes, this.#client.ports.crc32c)) {
-        throw new DamagedBatch(`Fetch: a damaged batch of ${this.#options.topic}-${partition}`);
+        throw new CorruptBatchError(
+          `Fetch: a damaged batch of ${this.#options.topic}-${partition}`,
+        );
       }
       const header = readBatchHeader(bytes, at);
       next = { offset: header.nextOffset, epoch: header.partitionLeaderEpoch };

@@ -89,7 +89,7 @@ export class KafkaGroup {
   }
 
   /** True while the session is certainly valid, so that no other member can have been given the partitions. */
-  get isSure(): boolean {
+  get isSessionValid(): boolean {
     const { sessionTimeoutMs, rebalanceTimeoutMs } = this.#options;
     return this.#nowMs() < this.#renewedMs + Math.min(sessionTimeoutMs, rebalanceTimeoutMs);
   }
@@ -103,7 +103,7 @@ export class KafkaGroup {
       subscription,
       SUBSCRIPTION_VERSION,
     );
-    const joined = await this.#ask(
+    const joined = await this.#callCoordinator(
       JoinGroupApi,
       joinGroupRequest({
         groupId,
@@ -124,7 +124,7 @@ export class KafkaGroup {
       return undefined;
     }
     const sentMs = this.#nowMs();
-    const synced = await this.#ask(
+    const synced = await this.#callCoordinator(
       SyncGroupApi,
       syncGroupRequest({
         ...this.identity(),
@@ -142,7 +142,7 @@ export class KafkaGroup {
   /** Sends a heartbeat. Returns false if the member must join the group again. */
   async heartbeat(): Promise<boolean> {
     const sentMs = this.#nowMs();
-    const answer = await this.#ask(HeartbeatApi, heartbeatRequest(this.identity()));
+    const answer = await this.#callCoordinator(HeartbeatApi, heartbeatRequest(this.identity()));
     if (answer?.errorCode === 0) this.#renewedMs = sentMs;
     return (
       answer === undefined || answer.errorCode === 0 || OTHER_COORDINATOR.has(answer.errorCode)
@@ -156,7 +156,7 @@ export class KafkaGroup {
     if (this.#client.leaders(name).size === 0) await this.#client.refresh([name]);
     const names = { name, topicId: this.#client.topicId(name) };
     const partitionIndexes = partitions;
-    const answer = await this.#ask(
+    const answer = await this.#callCoordinator(
       OffsetFetchApi,
       offsetFetchRequest({
         requireStable: this.#options.requireStable ?? false,
@@ -186,7 +186,7 @@ export class KafkaGroup {
       offsetCommitRequestPartition({ partitionIndex, committedOffset, committedMetadata: '' }),
     );
     const { groupId, generationId, memberId } = this.identity();
-    const answer = await this.#ask(
+    const answer = await this.#callCoordinator(
       OffsetCommitApi,
       offsetCommitRequest({
         groupId,
@@ -206,7 +206,7 @@ export class KafkaGroup {
     if (this.#memberId === '') return;
     const { groupId, memberId } = this.identity();
     const members = [memberIdentity({ memberId })];
-    await this.#ask(LeaveGroupApi, leaveGroupRequest({ groupId, memberId, members }));
+    await this.#callCoordinator(LeaveGroupApi, leaveGroupRequest({ groupId, memberId, members }));
   }
 
   #nowMs(): number {
@@ -237,7 +237,7 @@ export class KafkaGroup {
   }
 
   /** Calls the coordinator. Undefined: it has not answered. */
-  async #ask<Request, Response>(
+  async #callCoordinator<Request, Response>(
     api: KafkaApi<Request, Response>,
     request: Request,
     errorOf: (response: Response) => number = errorCodeOfResponse,

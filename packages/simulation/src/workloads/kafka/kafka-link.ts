@@ -10,7 +10,7 @@ import {
 import { Decoder } from '@relevo/kafka-protocol/wire';
 import type { MessageCodec } from '@relevo/kafka-protocol/wire';
 import type { Account } from '../../checkers/revocations.ts';
-import { observer } from '../../world/observer.ts';
+import { currentObserver } from '../../world/observer.ts';
 
 export interface KafkaApi<Request, Response> {
   readonly key: number;
@@ -32,14 +32,14 @@ export class KafkaDisconnected extends Error {
   override readonly name = 'KafkaDisconnected';
 }
 
-export type Software = 'apache-kafka-java' | 'librdkafka';
+export type ClientSoftware = 'apache-kafka-java' | 'librdkafka';
 
 export interface KafkaLinkOptions {
   readonly ports: Pick<Ports, 'sockets' | 'timers'>;
   readonly address: string;
   readonly clientId: string;
   /** The client software that this connection names in ApiVersions. Default: one that brokers do not know. */
-  readonly software?: Software | undefined;
+  readonly software?: ClientSoftware | undefined;
   /** Logs in with PLAIN. Default: no login. */
   readonly account?: Account | undefined;
   /** After this time without a response the connection is closed, as by Kafka's clients. */
@@ -159,7 +159,7 @@ export class KafkaLink {
     if (version >= decoder.flexibleFrom && apiKey !== ApiVersionsApi.key) header.skipTagged();
     try {
       const body = decoder.decode(response.subarray(header.position), version);
-      observer()?.received(body);
+      currentObserver()?.received(body);
       return body;
     } catch (error) {
       const what = `${address}: the response of API ${apiKey}, version ${version}, is malformed`;

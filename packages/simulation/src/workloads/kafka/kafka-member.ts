@@ -6,8 +6,8 @@ import type { SimulatedProcess } from '../../world/simulated-process.ts';
 import type { World } from '../../world/world.ts';
 import type { KafkaClient } from './kafka-client.ts';
 import { KafkaClients } from './kafka-clients.ts';
-import { KafkaFetches } from './kafka-fetches.ts';
-import type { KafkaRecord, Position } from './kafka-fetches.ts';
+import { KafkaFetcher } from './kafka-fetches.ts';
+import type { KafkaRecord, FetchPosition } from './kafka-fetches.ts';
 import { KafkaGroup } from './kafka-group.ts';
 import { KafkaDisconnected } from './kafka-link.ts';
 
@@ -90,21 +90,21 @@ export class KafkaMember implements GroupInstance {
     const beat = async (): Promise<void> => {
       while (!mustJoin && !this.#isStopping) {
         await client.pause(HEARTBEAT_MS);
-        if (!(await member.heartbeat()) || !member.isSure) mustJoin = true;
+        if (!(await member.heartbeat()) || !member.isSessionValid) mustJoin = true;
       }
     };
     const beating = beat();
-    const mayGoOn = (): boolean => !mustJoin && !this.#isStopping && member.isSure;
+    const mayGoOn = (): boolean => !mustJoin && !this.#isStopping && member.isSessionValid;
     this.#partitions = partitions;
     const { topic } = this.#options;
-    const fetches = new KafkaFetches(client, { topic, maxWaitMs: MAX_WAIT_MS });
+    const fetches = new KafkaFetcher(client, { topic, maxWaitMs: MAX_WAIT_MS });
     let committed = partitions.length === 0 ? new Map<number, number>() : undefined;
     while (committed === undefined && mayGoOn()) {
       committed = new Map(await member.committed(partitions));
       if (committed.size < partitions.length) committed = undefined;
       if (committed === undefined) await client.pause(BACKOFF_MS);
     }
-    const positions = new Map<number, Position>(
+    const positions = new Map<number, FetchPosition>(
       [...(committed ?? [])].map(([at, offset]) => [
         at,
         { offset: Math.max(0, offset), epoch: -1 },
@@ -133,8 +133,8 @@ export class KafkaMember implements GroupInstance {
   /** Fetches the assigned partitions from their brokers, one broker at a time. */
   async #fetch(
     client: KafkaClient,
-    fetches: KafkaFetches,
-    positions: Map<number, Position>,
+    fetches: KafkaFetcher,
+    positions: Map<number, FetchPosition>,
   ): Promise<readonly KafkaRecord[]> {
     const { topic } = this.#options;
     const sources = new Map([...positions.keys()].map((at) => [at, fetches.sourceOf(at)]));
@@ -162,7 +162,7 @@ export class KafkaMember implements GroupInstance {
     const { partition, offset, key, value } = record;
     const numbered = { partition, offset, key: String(key ?? ''), number: Number(String(value)) };
     const id = `${this.name}/${this.process.incarnation}`;
-    ledger.got({ member: id, epoch: member.generation }, numbered);
+    ledger.noteDelivery({ member: id, epoch: member.generation }, numbered);
     await client.pause(this.#prng.between(0, workMs));
     ledger.processed(numbered);
   }

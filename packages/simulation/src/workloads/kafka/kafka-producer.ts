@@ -150,7 +150,7 @@ export class KafkaProducer implements RecordSender {
     if (this.#isRunning) return;
     this.#isRunning = true;
     this.#loop()
-      .catch((error: unknown) => this.#client.wrong(error))
+      .catch((error: unknown) => this.#client.reportViolation(error))
       .finally(() => (this.#isRunning = false));
   }
 
@@ -305,7 +305,7 @@ export class KafkaProducer implements RecordSender {
     const { topic, partition } = queue;
     const what = `${topic}-${partition}`;
     if (answer === undefined) {
-      this.#client.wrong(new Error(`Produce: the response lacks ${what}`));
+      this.#client.reportViolation(new Error(`Produce: the response lacks ${what}`));
       return;
     }
     const code = errorCodeOf(answer.errorCode);
@@ -333,7 +333,7 @@ export class KafkaProducer implements RecordSender {
       settle(queue, batch, unknown('UNKNOWN_PRODUCER_ID', reason));
     } else {
       const text = 'the broker has forgotten acknowledged batches of a producer';
-      this.#client.wrong(new Error(`${text}: ${reason}`));
+      this.#client.reportViolation(new Error(`${text}: ${reason}`));
     }
   }
 

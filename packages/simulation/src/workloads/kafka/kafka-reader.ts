@@ -1,9 +1,9 @@
-/** Consumes a topic from the start over the Kafka protocol, and reports each record to the checker's `History`. */
-import type { History } from '../../checkers/history.ts';
-import { idOf } from '../workload.ts';
+/** Consumes a topic from the start over the Kafka protocol, and reports each record to the checker's `ClientHistory`. */
+import type { ClientHistory } from '../../checkers/history.ts';
+import { idOfPaddedValue } from '../workload.ts';
 import type { KafkaClient } from './kafka-client.ts';
-import { DamagedBatch, KafkaFetches } from './kafka-fetches.ts';
-import type { FetchedPartition, Position } from './kafka-fetches.ts';
+import { CorruptBatchError, KafkaFetcher } from './kafka-fetches.ts';
+import type { FetchedPartition, FetchPosition } from './kafka-fetches.ts';
 import { KafkaDisconnected } from './kafka-link.ts';
 import { firstOffset } from './kafka-offsets.ts';
 
@@ -13,7 +13,7 @@ const MAX_WAIT_MS = 200;
 export interface KafkaReaderOptions {
   readonly name: string;
   readonly topic: string;
-  readonly history: History;
+  readonly history: ClientHistory;
   /** Whether retention may delete unread records. If not, an out-of-range offset fails the run. */
   readonly isTrimmed?: () => boolean;
   /** Whether a fault may have corrupted a broker's log. If not, a corrupt batch fails the run. */
@@ -23,8 +23,8 @@ export interface KafkaReaderOptions {
 export class KafkaReader {
   readonly #client: KafkaClient;
   readonly #options: KafkaReaderOptions;
-  readonly #fetches: KafkaFetches;
-  readonly #positions = new Map<number, Position>();
+  readonly #fetches: KafkaFetcher;
+  readonly #positions = new Map<number, FetchPosition>();
   /** Brokers with a fetch under way. */
   readonly #asked = new Set<number>();
   readonly #loop: Promise<void>;
@@ -33,8 +33,8 @@ export class KafkaReader {
   constructor(client: KafkaClient, options: KafkaReaderOptions) {
     this.#client = client;
     this.#options = options;
-    this.#fetches = new KafkaFetches(client, { topic: options.topic, maxWaitMs: MAX_WAIT_MS });
-    this.#loop = this.#run().catch((error: unknown) => client.wrong(error));
+    this.#fetches = new KafkaFetcher(client, { topic: options.topic, maxWaitMs: MAX_WAIT_MS });
+    this.#loop = this.#run().catch((error: unknown) => client.reportViolation(error));
   }
 
   get name(): string {
@@ -62,7 +62,7 @@ export class KafkaReader {
       for (const node of new Set(sources.values())) {
         if (this.#asked.has(node)) continue;
         const led = [...sources].filter(([, source]) => source === node);
-        const start: Position = { offset: 0, epoch: -1 };
+        const start: FetchPosition = { offset: 0, epoch: -1 };
         const wanted = new Map(led.map(([at]) => [at, this.#positions.get(at) ?? start] as const));
         this.#asked.add(node);
         void this.#fetch(node, wanted).finally(() => this.#asked.delete(node));
@@ -71,22 +71,23 @@ export class KafkaReader {
     }
   }
 
-  async #fetch(node: number, wanted: ReadonlyMap<number, Position>): Promise<void> {
+  async #fetch(node: number, wanted: ReadonlyMap<number, FetchPosition>): Promise<void> {
     try {
       const fetched = await this.#fetches.fetch(node, wanted);
       if (this.#isClosed) return;
       for (const each of fetched) await this.#take(each, wanted);
     } catch (error) {
       if (this.#isClosed) return;
-      const isDamage = error instanceof DamagedBatch && this.#options.mayBeDamaged?.() === true;
-      if (!(error instanceof KafkaDisconnected || isDamage)) this.#client.wrong(error);
+      const isDamage =
+        error instanceof CorruptBatchError && this.#options.mayBeDamaged?.() === true;
+      if (!(error instanceof KafkaDisconnected || isDamage)) this.#client.reportViolation(error);
       await this.#client.refresh([this.#options.topic]);
     }
   }
 
   async #take(
     { partition, records, next, isOutOfRange }: FetchedPartition,
-    wanted: ReadonlyMap<number, Position>,
+    wanted: ReadonlyMap<number, FetchPosition>,
   ): Promise<void> {
     const { name, topic, history, isTrimmed = (): boolean => false } = this.#options;
     // Drop a stale response: after a leader change, another fetch may have moved the position.
@@ -94,7 +95,7 @@ export class KafkaReader {
     if ((wanted.get(partition)?.offset ?? 0) !== now) return;
     if (!isOutOfRange) {
       for (const { offset, value } of records) {
-        history.read(name, { partition, offset, value: idOf(value) });
+        history.read(name, { partition, offset, value: idOfPaddedValue(value) });
       }
       this.#positions.set(partition, next);
       return;

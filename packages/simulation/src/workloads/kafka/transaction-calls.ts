@@ -36,12 +36,12 @@ export const versionLimits = (version: 1 | 2): VersionLimits =>
     [TxnOffsetCommitApi.key, version === 1 ? [3, 4] : [5, Infinity]],
   ]);
 
-export interface Identity {
+export interface ProducerIdAndEpoch {
   readonly producerId: number;
   readonly producerEpoch: number;
 }
 
-export interface Claim extends Identity {
+export interface TransactionalIdentity extends ProducerIdAndEpoch {
   readonly transactionalId: string;
 }
 
@@ -56,7 +56,7 @@ export interface GroupOffsets {
   readonly offsets: ReadonlyMap<number, number>;
 }
 
-export interface Answer<Response = unknown> {
+export interface TransactionCallResult<Response = unknown> {
   /** Undefined: the request has succeeded. */
   readonly error: ErrorCode | undefined;
   readonly response: Response;
@@ -80,14 +80,20 @@ export class TransactionCalls {
   }
 
   /** Sends InitProducerId. A new producer passes -1 as its id and epoch. */
-  init(claim: Claim, transactionTimeoutMs: number): Promise<Answer<Identity>> {
+  init(
+    claim: TransactionalIdentity,
+    transactionTimeoutMs: number,
+  ): Promise<TransactionCallResult<ProducerIdAndEpoch>> {
     const request = initProducerIdRequest({ ...claim, transactionTimeoutMs });
     return this.#call(coordinatorOf(claim), (node) =>
       this.#client.call(node, InitProducerIdApi, request),
     );
   }
 
-  addPartition(claim: Claim, { topic, partition }: TopicPartition): Promise<Answer> {
+  addPartition(
+    claim: TransactionalIdentity,
+    { topic, partition }: TopicPartition,
+  ): Promise<TransactionCallResult> {
     const request = addPartitionsToTxnRequest({
       v3AndBelowTransactionalId: claim.transactionalId,
       v3AndBelowProducerId: claim.producerId,
@@ -102,10 +108,10 @@ export class TransactionCalls {
   }
 
   produce(
-    { transactionalId }: Claim,
+    { transactionalId }: TransactionalIdentity,
     at: TopicPartition,
     records: Uint8Array,
-  ): Promise<Answer<{ readonly baseOffset: number }>> {
+  ): Promise<TransactionCallResult<{ readonly baseOffset: number }>> {
     return this.#call(at, async (node) => {
       const partitionData = [{ index: at.partition, records }];
       const topicData = [
@@ -122,13 +128,16 @@ export class TransactionCalls {
     });
   }
 
-  addOffsets(claim: Claim, groupId: string): Promise<Answer> {
+  addOffsets(claim: TransactionalIdentity, groupId: string): Promise<TransactionCallResult> {
     return this.#call(coordinatorOf(claim), (node) =>
       this.#client.call(node, AddOffsetsToTxnApi, { ...claim, groupId }),
     );
   }
 
-  commitOffsets(claim: Claim, { member, topic, offsets }: GroupOffsets): Promise<Answer> {
+  commitOffsets(
+    claim: TransactionalIdentity,
+    { member, topic, offsets }: GroupOffsets,
+  ): Promise<TransactionCallResult> {
     const partitions = Array.from(offsets, ([partitionIndex, committedOffset]) =>
       txnOffsetCommitRequestPartition({ partitionIndex, committedOffset }),
     );
@@ -144,7 +153,10 @@ export class TransactionCalls {
     });
   }
 
-  end(claim: Claim, committed: boolean): Promise<Answer<Identity>> {
+  end(
+    claim: TransactionalIdentity,
+    committed: boolean,
+  ): Promise<TransactionCallResult<ProducerIdAndEpoch>> {
     return this.#call(coordinatorOf(claim), (node) =>
       this.#client.call(node, EndTxnApi, { ...claim, committed }),
     );
@@ -153,7 +165,7 @@ export class TransactionCalls {
   async #call<Response extends { readonly errorCode: number }>(
     target: Target,
     send: (node: number) => Promise<Response>,
-  ): Promise<Answer<Response>> {
+  ): Promise<TransactionCallResult<Response>> {
     await this.#connected;
     for (let wasRepeated = false; ; wasRepeated = true) {
       try {
@@ -178,7 +190,7 @@ export class TransactionCalls {
   }
 }
 
-const coordinatorOf = ({ transactionalId }: Claim): Target => ({
+const coordinatorOf = ({ transactionalId }: TransactionalIdentity): Target => ({
   kind: 'transaction',
   key: transactionalId,
 });

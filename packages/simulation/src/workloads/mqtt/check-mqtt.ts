@@ -1,10 +1,17 @@
 /** Checks the messages that MQTT devices sent and received against the records in the topics. */
-import { covers, parseSubscription } from '@relevo/domain/mqtt-names';
+import { filterCovers, parseSubscription } from '@relevo/domain/mqtt-names';
 import { splitOrigin } from './mqtt-history.ts';
-import type { Message, MqttHistory, Sent, Session, Subscription, Will } from './mqtt-history.ts';
+import type {
+  Message,
+  MqttHistory,
+  SentMessage,
+  Session,
+  Subscription,
+  Will,
+} from './mqtt-history.ts';
 
 /** Reports violations of MQTT's safety rules. The log must have been read to its end. */
-export function* anomalies(history: MqttHistory): Generator<string> {
+export function* mqttAnomalies(history: MqttHistory): Generator<string> {
   yield* checkLog(history);
   for (const session of history.sessions) {
     yield* checkDeliveries(history, session);
@@ -13,7 +20,7 @@ export function* anomalies(history: MqttHistory): Generator<string> {
 }
 
 /** Checks the order in each partition: a connection's messages, then its will, then the next connection's. */
-export function* lateWrites(
+export function* outOfOrderWrites(
   partitions: Iterable<readonly string[]>,
   wills: readonly Will[],
 ): Generator<string> {
@@ -33,7 +40,12 @@ export function* lateWrites(
 }
 
 /** Reports the deliveries and will messages that are due but have not happened yet. */
-export function* outstanding({ sent, sessions, wills, log }: MqttHistory): Generator<string> {
+export function* outstandingDeliveries({
+  sent,
+  sessions,
+  wills,
+  log,
+}: MqttHistory): Generator<string> {
   for (const { payload, outcome } of wills)
     if (outcome === 'due' && countOf(log.get('wills'), payload) === 0)
       yield `D6: ${payload} is not sent`;
@@ -134,11 +146,12 @@ function firstOutOfOrder(got: readonly string[], logged: readonly string[]): str
   return got.find((payload) => (at = logged.indexOf(payload, at + 1)) < 0);
 }
 
-export const isAcknowledged = ({ acknowledgedMs }: Sent): boolean => acknowledgedMs < Infinity;
+export const isAcknowledged = ({ acknowledgedMs }: SentMessage): boolean =>
+  acknowledgedMs < Infinity;
 const isRetained = (name: string): boolean => name.startsWith('state/');
 const isShared = ({ filter }: Subscription): boolean => filter.startsWith('$share/');
 const matches = ({ filter }: Subscription, name: string): boolean =>
-  covers(parseSubscription(filter)?.filter ?? filter, name);
+  filterCovers(parseSubscription(filter)?.filter ?? filter, name);
 const payloadsOf = (messages: readonly Message[], name: string): string[] =>
   messages.filter((each) => each.name === name).map(({ payload }) => payload);
 const countOf = (payloads: readonly string[] | undefined, payload: string): number =>

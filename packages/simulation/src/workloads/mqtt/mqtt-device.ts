@@ -3,7 +3,14 @@ import type { IConnackPacket, IConnectPacket, IPublishPacket, Packet, QoS } from
 import { pause } from '../stage.ts';
 import type { Actor } from '../stage.ts';
 import { splitOrigin, withOrigin } from './mqtt-history.ts';
-import type { Message, MqttStage, Origin, Session, Subscription, Will } from './mqtt-history.ts';
+import type {
+  Message,
+  MqttContext,
+  MessageOrigin,
+  Session,
+  Subscription,
+  Will,
+} from './mqtt-history.ts';
 import { MqttLink } from './mqtt-link.ts';
 
 /** The session expiry, which is longer than any run, including its clock jumps. */
@@ -17,7 +24,7 @@ interface Request {
 }
 
 export class MqttDevice {
-  readonly actor: Actor<MqttStage>;
+  readonly actor: Actor<MqttContext>;
   readonly #isPersistent: boolean;
   readonly #version: 4 | 5;
   /** The unanswered requests by packet id, in the order in which they are sent again after a reconnect. */
@@ -28,9 +35,9 @@ export class MqttDevice {
   /** The latest connection that a broker has accepted. */
   #link: MqttLink | undefined;
   #will: Will | undefined;
-  #origin: Origin;
+  #origin: MessageOrigin;
 
-  constructor(actor: Actor<MqttStage>, isPersistent: boolean) {
+  constructor(actor: Actor<MqttContext>, isPersistent: boolean) {
     this.actor = actor;
     this.#origin = { device: actor.name, connection: 0 };
     this.#isPersistent = isPersistent;

@@ -1,6 +1,6 @@
 /** The messages that MQTT devices sent and received. Times are simulated milliseconds; Infinity means "not yet". */
 import type { QoS } from 'mqtt-packet';
-import type { Stage } from '../stage.ts';
+import type { WorkloadContext } from '../stage.ts';
 
 export interface Message {
   readonly name: string;
@@ -10,7 +10,7 @@ export interface Message {
   readonly retain: boolean;
 }
 
-export interface Sent extends Message {
+export interface SentMessage extends Message {
   readonly sentMs: number;
   /** When the PUBACK or PUBREC for this message arrived. */
   acknowledgedMs: number;
@@ -34,17 +34,17 @@ export interface Session {
   isOver: boolean;
 }
 
-export interface Origin {
+export interface MessageOrigin {
   readonly device: string;
   /** The serial number of the connection among those of this device that a broker has accepted. */
   readonly connection: number;
 }
 
 /** Appends the sender's device and connection number to a payload, to tell a resent copy from the original. */
-export const withOrigin = (payload: string, { device, connection }: Origin): string =>
+export const withOrigin = (payload: string, { device, connection }: MessageOrigin): string =>
   payload === '' ? '' : `${payload}@${device}@${connection}`;
 
-export function splitOrigin(text: string): { payload: string; origin: Origin | undefined } {
+export function splitOrigin(text: string): { payload: string; origin: MessageOrigin | undefined } {
   const [payload = '', device, connection] = text.split('@');
   return {
     payload,
@@ -57,17 +57,17 @@ export interface Will {
   /** Whether the broker may, must or must not publish this will message. */
   outcome: 'possible' | 'due' | 'forbidden';
   /** The connection whose CONNECT set this will. Undefined if the device never got a CONNACK for it. */
-  origin?: Origin;
+  origin?: MessageOrigin;
 }
 
 export interface MqttHistory {
-  readonly sent: Sent[];
+  readonly sent: SentMessage[];
   readonly sessions: Session[];
   readonly wills: Will[];
   /** The payloads that are stored in the log, in order, by MQTT topic. */
   readonly log: Map<string, string[]>;
 }
 
-export interface MqttStage extends Stage {
+export interface MqttContext extends WorkloadContext {
   readonly history: MqttHistory;
 }

@@ -1,15 +1,20 @@
 /** MQTT devices, and a producer and a consumer of the SDK on the same topics. */
 import { partitionName } from '@relevo/base/ids';
-import { report } from '../../cluster/run.ts';
-import { WITHIN_MS, hostOf } from '../../cluster/simulated-cluster.ts';
+import { failOnAnomalies } from '../../cluster/run.ts';
+import { LIVENESS_TIMEOUT_MS, hostOf } from '../../cluster/simulated-cluster.ts';
 import type { World } from '../../world/world.ts';
-import { repeat } from '../rig.ts';
-import type { Rig } from '../rig.ts';
-import { bootActor, stageOf, untilDone } from '../stage.ts';
-import { anomalies, isAcknowledged, lateWrites, outstanding } from './check-mqtt.ts';
+import { repeatUntilStopped } from '../rig.ts';
+import type { ClusterFixture } from '../rig.ts';
+import { bootActor, createWorkloadContext, untilDone } from '../stage.ts';
+import {
+  mqttAnomalies,
+  isAcknowledged,
+  outOfOrderWrites,
+  outstandingDeliveries,
+} from './check-mqtt.ts';
 import { splitOrigin } from './mqtt-history.ts';
-import type { MqttHistory, MqttStage, Sent } from './mqtt-history.ts';
-import { beacon, dashboard, sensor, subscriber, worker } from './roles.ts';
+import type { MqttHistory, MqttContext, SentMessage } from './mqtt-history.ts';
+import { beaconRole, dashboardRole, sensorRole, subscriberRole, workerRole } from './roles.ts';
 
 const PORT = 1883;
 const TOPICS = ['mqtt', 'plant'];
@@ -21,23 +26,29 @@ const LOOK_MS = 200;
 
 export const mqttAddressOf = (id: number): string => `${hostOf(id)}:${PORT}`;
 
-export const mqttStage = (world: World, brokers: readonly number[]): MqttStage => ({
-  ...stageOf(world, brokers.map(mqttAddressOf)),
+export const mqttContext = (world: World, brokers: readonly number[]): MqttContext => ({
+  ...createWorkloadContext(world, brokers.map(mqttAddressOf)),
   history: { sent: [], sessions: [], wills: [], log: new Map() },
 });
 
 /** Starts the MQTT workload. The returned function waits for all expected deliveries, and checks them. */
-export async function startMqtt(rig: Rig): Promise<() => Promise<void>> {
+export async function startMqttWorkload(rig: ClusterFixture): Promise<() => Promise<void>> {
   const { world, cluster, client } = rig;
   const prng = world.prng.split('mqtt');
-  const stage = mqttStage(world, cluster.ids);
+  const stage = mqttContext(world, cluster.ids);
   const { history } = stage;
   // Accept timestamps in the future, because faults make the wall clocks jump.
   const config = { 'message.timestamp.after.max.ms': Number.MAX_SAFE_INTEGER };
   for (const topic of TOPICS)
     await client.admin.createTopic({ topic, partitions: prng.integer(1, 2), config });
 
-  const roles = { sensor, subscriber, dashboard, beacon, ...(prng.chance(0.4) && { worker }) };
+  const roles = {
+    sensor: sensorRole,
+    subscriber: subscriberRole,
+    dashboard: dashboardRole,
+    beacon: beaconRole,
+    ...(prng.chance(0.4) && { worker: workerRole }),
+  };
   const busy = new Set<string>();
   for (const [kind, role] of Object.entries(roles)) {
     for (const name of [`${kind}-a`, `${kind}-b`]) {
@@ -58,11 +69,11 @@ export async function startMqtt(rig: Rig): Promise<() => Promise<void>> {
     const missing = (): string[] => [
       ...[...busy].map((name) => `${name} is not served`),
       ...unread.flatMap((partitions) => partitions()),
-      ...outstanding(history),
+      ...outstandingDeliveries(history),
     ];
-    await untilDone(stage, LOOK_MS, missing, () => anomalies(history));
-    report(anomalies(history));
-    report(lateWrites(values.values(), history.wills));
+    await untilDone(stage, LOOK_MS, missing, () => mqttAnomalies(history));
+    failOnAnomalies(mqttAnomalies(history));
+    failOnAnomalies(outOfOrderWrites(values.values(), history.wills));
     for (const name of devices) await world.process(name).kill({ unsynced: 'keep' });
     world.tally.acknowledged += history.sent.filter(isAcknowledged).length;
     for (const { outcome } of history.wills) world.count(`checked: MQTT wills, ${outcome}`);
@@ -71,11 +82,11 @@ export async function startMqtt(rig: Rig): Promise<() => Promise<void>> {
   };
 }
 
-function produce({ world, client }: Rig, { sent }: MqttHistory): () => Promise<void> {
-  const producer = client.producer({ deliveryTimeoutMs: 2 * WITHIN_MS });
-  return repeat(async () => {
+function produce({ world, client }: ClusterFixture, { sent }: MqttHistory): () => Promise<void> {
+  const producer = client.producer({ deliveryTimeoutMs: 2 * LIVENESS_TIMEOUT_MS });
+  return repeatUntilStopped(async () => {
     const [name, payload] = [`data/sdk/${sent.length % 2}`, `m${sent.length}`];
-    const message: Sent = {
+    const message: SentMessage = {
       name,
       payload,
       qos: 1,
@@ -92,7 +103,7 @@ function produce({ world, client }: Rig, { sent }: MqttHistory): () => Promise<v
 
 /** Consumes a topic in the background. The returned function lists the partitions not yet read to their end. */
 function follow(
-  { world, cluster, client }: Rig,
+  { world, cluster, client }: ClusterFixture,
   topic: string,
   { log }: MqttHistory,
   values: Map<string, string[]>,

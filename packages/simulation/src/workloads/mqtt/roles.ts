@@ -7,16 +7,16 @@ import type { QoS } from 'mqtt-packet';
 import { pause } from '../stage.ts';
 import type { Actor } from '../stage.ts';
 import { MqttDevice } from './mqtt-device.ts';
-import type { MqttStage } from './mqtt-history.ts';
+import type { MqttContext } from './mqtt-history.ts';
 
-export type Role = (actor: Actor<MqttStage>, rest: () => void) => Promise<void>;
+export type DeviceRole = (actor: Actor<MqttContext>, rest: () => void) => Promise<void>;
 
 const UNANSWERED_MAX = 5;
 const STEP_MS = 100;
 /** After this many messages the devices publish less often, to keep long runs cheap to simulate. */
 const BUSY_MESSAGES = 150;
 
-export const sensor: Role = async (actor, rest) => {
+export const sensorRole: DeviceRole = async (actor, rest) => {
   const { name, prng, stage } = actor;
   const device = new MqttDevice(actor, prng.chance(0.8));
   const levels = prng.pick<QoS[]>([[1], [2], [0, 1, 2], [1, 2]]);
@@ -41,7 +41,7 @@ export const sensor: Role = async (actor, rest) => {
 };
 
 /** A device that keeps one subscription, and repeatedly adds and removes a second one. */
-export const subscriber: Role = async (actor, rest) => {
+export const subscriberRole: DeviceRole = async (actor, rest) => {
   const { prng } = actor;
   const device = new MqttDevice(actor, true);
   const [first, second] = [prng.pick<QoS>([1, 2, 2]), prng.pick<QoS>([0, 1, 2])];
@@ -57,7 +57,7 @@ export const subscriber: Role = async (actor, rest) => {
   await stay(device, rest);
 };
 
-export const worker: Role = async (actor, rest) => {
+export const workerRole: DeviceRole = async (actor, rest) => {
   const device = new MqttDevice(actor, true);
   await device.connect({ hasWill: false });
   device.subscribe('$share/workers/data/+/1', 1);
@@ -66,7 +66,7 @@ export const worker: Role = async (actor, rest) => {
 };
 
 /** A device that keeps reconnecting with a clean session to read the retained messages, also after the faults. */
-export const dashboard: Role = async (actor, rest) => {
+export const dashboardRole: DeviceRole = async (actor, rest) => {
   const device = new MqttDevice(actor, false);
   const onConnect = (): void => device.subscribe('state/#', actor.prng.pick([1, 2]));
   await roam(device, { onConnect });
@@ -75,7 +75,7 @@ export const dashboard: Role = async (actor, rest) => {
 };
 
 /** A device that connects only once. If its broker dies, the cluster must send its will without a reconnect. */
-export const beacon: Role = async (actor, rest) => {
+export const beaconRole: DeviceRole = async (actor, rest) => {
   const device = new MqttDevice(actor, actor.prng.chance(0.5));
   await device.connect({ hasWill: true });
   while (actor.stage.phase !== 'ending') await pause(actor, STEP_MS);

@@ -10,10 +10,10 @@
 import { defined } from '@relevo/base/assert';
 import { serializers } from '@relevo/client';
 import type { Consumer, Job, Producer, ProducerRecord, Relevo } from '@relevo/client';
-import type { Lane } from '../../checkers/progress-checker.ts';
+import type { PartitionProgress } from '../../checkers/progress-checker.ts';
 import { WALL_EPOCH_MS } from '../../world/simulated-process.ts';
-import { Service } from './service.ts';
-import type { Handled, ServiceDeps } from './service.ts';
+import { ApplicationProcess } from './service.ts';
+import type { HandledItem, ApplicationProcessDeps } from './service.ts';
 
 export const PARTITIONS = { events: 2, jobs: 1, mails: 1, audit: 1, copies: 1 } as const;
 type Topic = keyof typeof PARTITIONS;
@@ -48,22 +48,22 @@ type Outgoing = ProducerRecord<string, string> & { readonly topic: Topic };
 
 export class Applications {
   readonly readers: readonly ReaderName[];
-  readonly writer: Service;
+  readonly writer: ApplicationProcess;
   /** Whether the writer sends a record to each topic every `WRITE_EVERY_MS`. */
   isWriting = true;
   /** The consumer of the application `reader`. */
   consumer: Pick<Consumer, 'pause' | 'resume'> | undefined;
-  readonly #deps: ServiceDeps;
+  readonly #deps: ApplicationProcessDeps;
   readonly #options: ApplicationOptions;
-  readonly #services = new Map<string, readonly Service[]>();
+  readonly #services = new Map<string, readonly ApplicationProcess[]>();
   #producerOf: ((topic: Topic) => Producer<string, string>) | undefined;
   #sends = 0;
 
-  constructor(deps: ServiceDeps, options: ApplicationOptions) {
+  constructor(deps: ApplicationProcessDeps, options: ApplicationOptions) {
     this.#deps = deps;
     this.#options = options;
     this.readers = options.readers;
-    this.writer = new Service('writer', deps, (client) => this.#write(client));
+    this.writer = new ApplicationProcess('writer', deps, (client) => this.#write(client));
     this.#services.set('writer', [this.writer]);
     for (const topic of WRITTEN) this.#addLanes('writer', ['writer'], topic);
     this.#addLanes('writer of ids', ['writer'], 'events');
@@ -72,17 +72,17 @@ export class Applications {
       const main = this.#mainOf(name);
       this.#services.set(
         name,
-        hosts.map((host) => new Service(host, deps, main)),
+        hosts.map((host) => new ApplicationProcess(host, deps, main)),
       );
       this.#addLanes(name, hosts, INPUTS[name], name === 'processor' ? options.output : undefined);
     }
   }
 
-  get services(): readonly Service[] {
+  get services(): readonly ApplicationProcess[] {
     return [...this.#services.values()].flat();
   }
 
-  servicesOf(name: ReaderName): readonly Service[] {
+  servicesOf(name: ReaderName): readonly ApplicationProcess[] {
     return this.#services.get(name) ?? [];
   }
 
@@ -134,7 +134,7 @@ export class Applications {
     send().catch((error: unknown) => world.fail(error));
   }
 
-  async kill(service: Service): Promise<void> {
+  async kill(service: ApplicationProcess): Promise<void> {
     await service.kill();
     if (service !== this.writer) return;
     for (const lane of this.#deps.progress.lanes)
@@ -154,11 +154,11 @@ export class Applications {
     }
   }
 
-  #mainOf(name: ReaderName): (client: Relevo, service: Service) => Promise<void> {
+  #mainOf(name: ReaderName): (client: Relevo, service: ApplicationProcess) => Promise<void> {
     const { prng, keys } = this.#deps;
     const input = { topics: [INPUTS[name]], from: 'earliest' } as const;
     const handling = { concurrency: 4, retry: RETRY };
-    const finish = ({ topic, partition, offset }: Handled, signal?: AbortSignal): void => {
+    const finish = ({ topic, partition, offset }: HandledItem, signal?: AbortSignal): void => {
       if (signal?.aborted !== true) this.#lane(name, topic, partition).finished(offset);
     };
     if (name === 'reader') {
@@ -206,10 +206,10 @@ export class Applications {
 
   #addLanes(application: string, hosts: readonly string[], topic: Topic, output?: Topic): void {
     for (let partition = 0; partition < PARTITIONS[topic]; partition++)
-      this.#deps.progress.addLane({ application, hosts, topic, partition, output });
+      this.#deps.progress.addPartitionProgress({ application, hosts, topic, partition, output });
   }
 
-  #lane(application: string, topic: string, partition: number): Lane {
+  #lane(application: string, topic: string, partition: number): PartitionProgress {
     const lane = this.#deps.progress.lanes.find(
       ({ place }) =>
         place.application === application && place.topic === topic && place.partition === partition,

@@ -1,31 +1,35 @@
 /** Faults of the applications in the scenario `progress`, and states of theirs that only look like faults. */
 import { defined } from '@relevo/base/assert';
 import { deferred } from '@relevo/client/internal';
-import { check } from '../../cluster/run.ts';
+import { assertInRun } from '../../cluster/run.ts';
 import { beginLateTimers } from '../../faults/late-timers.ts';
-import { LASTS_MS, lanesOf } from './episode.ts';
-import type { Episode, Setting } from './episode.ts';
-import type { Handled, Service } from './service.ts';
+import { FAULT_DURATION_MS, partitionProgressOf } from './episode.ts';
+import type { FaultEpisode, EpisodeContext } from './episode.ts';
+import type { HandledItem, ApplicationProcess } from './service.ts';
 
 /** `health()` reports a handler after 30 s, and looks at the handlers every 2 s. */
 const HANG_REPORTED_WITHIN_MS = 36_000;
 const STEPS_MS = [300, 600, 700, 800, 800];
 
 interface Hang {
-  readonly service: Service;
+  readonly service: ApplicationProcess;
   readonly signal: AbortSignal | undefined;
   readonly end: () => void;
 }
 
 /** Makes the next handler that one of these processes calls hang, until `end` or its signal. Resolves when it hangs. */
-export async function hangNext(
-  { world, progress }: Setting,
-  services: readonly Service[],
+export async function hangNextHandler(
+  { world, progress }: EpisodeContext,
+  services: readonly ApplicationProcess[],
 ): Promise<Hang> {
   const hanging = deferred<Hang>();
   const released = deferred<void>();
-  const hang = async (service: Service, record: Handled, signal?: AbortSignal): Promise<void> => {
-    for (const each of services) each.quirk = undefined;
+  const hang = async (
+    service: ApplicationProcess,
+    record: HandledItem,
+    signal?: AbortSignal,
+  ): Promise<void> => {
+    for (const each of services) each.extraBehaviour = undefined;
     const { host } = service;
     world.note('fault', host, `hangs at ${record.offset} of ${record.topic}-${record.partition}`);
     // A loop, which has no signal, takes one record at a time, so all of its partitions wait.
@@ -33,7 +37,8 @@ export async function hangNext(
     const endTrouble = progress.begin({
       what: `a handler of ${host} hangs`,
       host,
-      touches: (lane) => lanesOf(service)(lane) && (isLoop || lane.partition === record.partition),
+      touches: (lane) =>
+        partitionProgressOf(service)(lane) && (isLoop || lane.partition === record.partition),
       causes: isLoop ? ['hanging', 'unread'] : ['hanging', 'holding'],
       isCulprit: (partition, offset) => partition === record.partition && offset === record.offset,
       reportedWithinMs: HANG_REPORTED_WITHIN_MS,
@@ -45,27 +50,28 @@ export async function hangNext(
     await released.promise;
     endTrouble();
   };
-  for (const service of services) service.quirk = (record, signal) => hang(service, record, signal);
-  return world.within('a handler is called', LASTS_MS, hanging.promise);
+  for (const service of services)
+    service.extraBehaviour = (record, signal) => hang(service, record, signal);
+  return world.within('a handler is called', FAULT_DURATION_MS, hanging.promise);
 }
 
-export const hangingHandlers: Episode = async (setting) => {
+export const hangingHandlers: FaultEpisode = async (setting) => {
   const { world, prng, applications } = setting;
   const names = applications.readers.filter((_, at) => at === 0 || prng.chance(0.6));
   const hangs = await Promise.all(
-    names.map((name) => hangNext(setting, applications.servicesOf(name))),
+    names.map((name) => hangNextHandler(setting, applications.servicesOf(name))),
   );
   await world.sleep(HANG_REPORTED_WITHIN_MS + 1_000);
   for (const { end } of hangs) end();
 };
 
 /** All handlers of some applications throw, as if their database were down. */
-export const failingHandlers: Episode = async ({ world, prng, progress, applications }) => {
+export const failingHandlers: FaultEpisode = async ({ world, prng, progress, applications }) => {
   const names = applications.readers.filter((name) => name !== 'reader' && prng.chance(0.7));
   const ends = names.map((name) => {
     const failed = new Set<string>();
     for (const service of applications.servicesOf(name)) {
-      service.quirk = ({ partition, offset }) => {
+      service.extraBehaviour = ({ partition, offset }) => {
         failed.add(`${partition} ${offset}`);
         return Promise.reject(new Error('the database is down'));
       };
@@ -77,23 +83,29 @@ export const failingHandlers: Episode = async ({ world, prng, progress, applicat
       isCulprit: (partition, offset) => failed.has(`${partition} ${offset}`),
     });
   });
-  await world.sleep(LASTS_MS);
-  for (const service of applications.services) service.quirk = undefined;
+  await world.sleep(FAULT_DURATION_MS);
+  for (const service of applications.services) service.extraBehaviour = undefined;
   for (const end of ends) end();
 };
 
-function blockInSteps({ world, prng, progress, keys }: Setting, service: Service): () => void {
+function blockInSteps(
+  { world, prng, progress, keys }: EpisodeContext,
+  service: ApplicationProcess,
+): () => void {
   const stepMs = prng.pick(STEPS_MS);
   const what = `${service.host} computes in steps of ${stepMs} ms`;
   const ends = [
     beginLateTimers(world, service.host, service.timers, stepMs),
-    progress.begin({ what, touches: lanesOf(service) }),
+    progress.begin({ what, touches: partitionProgressOf(service) }),
   ];
   keys.blockMs.set(service.host, stepMs);
   return () => ends.forEach((end) => end());
 }
 
-function cutOff({ world, cluster, progress, keys }: Setting, service: Service): () => void {
+function cutOff(
+  { world, cluster, progress, keys }: EpisodeContext,
+  service: ApplicationProcess,
+): () => void {
   const { host } = service;
   world.note('fault', host, 'is cut off');
   keys.cutOff(host);
@@ -102,7 +114,7 @@ function cutOff({ world, cluster, progress, keys }: Setting, service: Service): 
     progress.begin({
       what: `${host} is cut off`,
       host,
-      touches: lanesOf(service),
+      touches: partitionProgressOf(service),
       causes: ['disconnected', 'unavailable'],
       mustBeTold: true,
     }),
@@ -111,45 +123,50 @@ function cutOff({ world, cluster, progress, keys }: Setting, service: Service): 
 }
 
 /** Processes compute in long steps, and a worker keeps its job through that. Then they are cut off too. */
-export const lateTimers: Episode = async (setting) => {
+export const lateTimers: FaultEpisode = async (setting) => {
   const { world, prng, applications } = setting;
-  const hang = await hangNext(setting, applications.servicesOf('workers'));
+  const hang = await hangNextHandler(setting, applications.servicesOf('workers'));
   const others = applications.services.filter(({ host }) => !host.startsWith('workers'));
   const victims = [hang.service, prng.pick(others)];
   const ends = victims.map((service) => blockInSteps(setting, service));
-  await world.sleep(prng.pick([2_000, LASTS_MS - 2_000]) + prng.between(0, 2_000));
+  await world.sleep(prng.pick([2_000, FAULT_DURATION_MS - 2_000]) + prng.between(0, 2_000));
   const reason = String(hang.signal?.reason);
-  check(
+  assertInRun(
     hang.signal?.aborted === false,
     `C5 lost-job: ${hang.service.host} is only slow: ${reason}`,
   );
   ends.push(...victims.map((service) => cutOff(setting, service)));
-  await world.sleep(LASTS_MS);
+  await world.sleep(FAULT_DURATION_MS);
   for (const end of [...ends, hang.end]) end();
 };
 
 /** One process is cut off from all brokers, and another is killed and started. A worker may hold a job meanwhile. */
-export const lostClients: Episode = async (setting) => {
+export const lostClients: FaultEpisode = async (setting) => {
   const { world, prng, applications } = setting;
   const workers = applications.servicesOf('workers');
-  const hang = workers.length > 0 ? await hangNext(setting, workers) : undefined;
+  const hang = workers.length > 0 ? await hangNextHandler(setting, workers) : undefined;
   await world.sleep(prng.between(0, 500));
   const cut = hang && prng.chance(0.5) ? hang.service : prng.pick(applications.services);
   const mend = cutOff(setting, cut);
   if (cut !== hang?.service) hang?.end();
   const others = applications.services.filter((service) => service !== cut);
-  await Promise.all([world.sleep(LASTS_MS), restart(setting, prng.pick(others))]);
+  await Promise.all([world.sleep(FAULT_DURATION_MS), restartProcess(setting, prng.pick(others))]);
   mend();
 };
 
 /** Kills a process and starts it again. */
-export async function restart(
-  { world, prng, progress, applications }: Setting,
-  service: Service,
+export async function restartProcess(
+  { world, prng, progress, applications }: EpisodeContext,
+  service: ApplicationProcess,
 ): Promise<void> {
   const { host } = service;
   const what = `${host} restarts`;
-  const end = progress.begin({ what, host, touches: lanesOf(service), causes: ['starting'] });
+  const end = progress.begin({
+    what,
+    host,
+    touches: partitionProgressOf(service),
+    causes: ['starting'],
+  });
   await applications.kill(service);
   await world.sleep(prng.between(0, 1_000));
   await service.start();
@@ -157,7 +174,7 @@ export async function restart(
 }
 
 /** No fault: readers are idle or paused, a job is delayed, and then a backlog shrinks slowly. */
-export const noFault: Episode = async ({ world, prng, progress, applications }) => {
+export const noFault: FaultEpisode = async ({ world, prng, progress, applications }) => {
   const consumer = defined(applications.consumer, 'the reader runs');
   const resume = progress.begin({
     what: 'the reader is paused',
@@ -174,11 +191,11 @@ export const noFault: Episode = async ({ world, prng, progress, applications }) 
   consumer.resume();
   resume();
   await world.sleep(1_000);
-  for (const service of applications.services) service.quirk = () => service.sleep(400);
+  for (const service of applications.services) service.extraBehaviour = () => service.sleep(400);
   for (let sent = 0; sent < 25; sent++)
     for (const topic of ['events', 'jobs', 'mails'] as const)
       applications.send({ topic, partition: 0, key: 'anna', value: 'backlog' });
-  await world.sleep(LASTS_MS);
-  for (const service of applications.services) service.quirk = undefined;
+  await world.sleep(FAULT_DURATION_MS);
+  for (const service of applications.services) service.extraBehaviour = undefined;
   applications.isWriting = true;
 };

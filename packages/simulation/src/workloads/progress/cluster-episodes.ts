@@ -1,13 +1,13 @@
 /** Faults of the cluster in the scenario `progress`. */
 import { beginOutage } from '../../faults/outages.ts';
 import { PARTITIONS } from './applications.ts';
-import { hangNext, restart } from './client-episodes.ts';
-import { LASTS_MS } from './episode.ts';
-import type { Episode, Setting } from './episode.ts';
-import type { Service } from './service.ts';
+import { hangNextHandler, restartProcess } from './client-episodes.ts';
+import { FAULT_DURATION_MS } from './episode.ts';
+import type { FaultEpisode, EpisodeContext } from './episode.ts';
+import type { ApplicationProcess } from './service.ts';
 
 /** The node that is only a controller, in the runs that have one. */
-export const CONTROLLER = 3;
+export const CONTROLLER_ID = 3;
 /** A broker has lost its lease, and has been replaced as a leader, this long after it was cut off. */
 const FENCED_AFTER_MS = 3_000;
 /** A client tries a silent broker for a second, so it has tried all three after this long. */
@@ -15,8 +15,8 @@ const STEERS_MS = 2_500;
 const FLOOD_RECORDS = 40;
 
 /** Registers that a broker is gone. Others take over, but the topic `audit` cannot do without it. */
-function brokerIsGone({ progress }: Setting, what: string): () => void {
-  progress.happened({ what });
+function brokerIsGone({ progress }: EpisodeContext, what: string): () => void {
+  progress.noteTransientProblem({ what });
   const end = progress.begin({
     what: 'audit is below min.insync.replicas',
     touches: ({ topic, output }) => topic === 'audit' || output === 'audit',
@@ -24,15 +24,15 @@ function brokerIsGone({ progress }: Setting, what: string): () => void {
   });
   return () => {
     end();
-    progress.happened({ what: 'the broker is back' });
+    progress.noteTransientProblem({ what: 'the broker is back' });
   };
 }
 
 /** Restarts a process while it reaches only the third broker, so that it watches the metadata there if it may. */
-async function steerWatch(setting: Setting, service: Service): Promise<void> {
+async function steerWatch(setting: EpisodeContext, service: ApplicationProcess): Promise<void> {
   const { world, cluster, leader, successor } = setting;
   const mend = world.cut(service.host, [cluster.hostOf(leader), cluster.hostOf(successor)]);
-  const restarted = restart(setting, service);
+  const restarted = restartProcess(setting, service);
   await Promise.race([restarted, world.sleep(1_000 + STEERS_MS)]);
   mend();
   await restarted;
@@ -43,7 +43,7 @@ async function steerWatch(setting: Setting, service: Service): Promise<void> {
  * it. Then the leaders move by plan between the other two. `holdsJob`: a worker runs a job meanwhile.
  */
 export const staleWatches =
-  ({ holdsJob }: { readonly holdsJob: boolean }): Episode =>
+  ({ holdsJob }: { readonly holdsJob: boolean }): FaultEpisode =>
   async (setting) => {
     const { world, prng, cluster, client, progress, applications } = setting;
     const { leader, successor, third } = setting;
@@ -59,8 +59,8 @@ export const staleWatches =
     // Without its rival, the steered worker is sure to get the next job.
     if (rival) await applications.kill(rival);
     await Promise.all(victims.map((service) => steerWatch(setting, service)));
-    const hang = holder && (await hangNext(setting, [holder]));
-    if (rival) await restart(setting, rival);
+    const hang = holder && (await hangNextHandler(setting, [holder]));
+    if (rival) await restartProcess(setting, rival);
     await world.sleep(prng.between(1_000, 4_000));
 
     const replicas = [successor, leader, third];
@@ -70,15 +70,15 @@ export const staleWatches =
     const endMove = progress.begin({ what: 'the leaders move by plan' });
     await client.admin.moves.start({ partitions });
     const hasMoved = (): boolean => cluster.partitions('jobs')[0]?.leader === successor;
-    await world.until('the preferred leader is elected', hasMoved, LASTS_MS);
+    await world.until('the preferred leader is elected', hasMoved, FAULT_DURATION_MS);
     endMove();
-    await world.sleep(LASTS_MS);
+    await world.sleep(FAULT_DURATION_MS);
     hang?.end();
     for (const end of ends) end();
   };
 
 /** A broker is lost, and the writer sends more than its buffer holds to the topic that needs all replicas. */
-export const fullBuffer: Episode = async (setting) => {
+export const fullBuffer: FaultEpisode = async (setting) => {
   const { world, prng, cluster, applications, bufferBytes } = setting;
   const id = prng.pick(cluster.ids);
   const kind = prng.pick(['kill', 'stop', 'silentPowerCut'] as const);
@@ -91,30 +91,30 @@ export const fullBuffer: Episode = async (setting) => {
   for (let sent = 0; sent < FLOOD_RECORDS; sent++) applications.send({ topic: 'audit', value });
   // Small records could slip into the room that the last large one has left.
   applications.send({ topic: 'mails', value });
-  await world.sleep(LASTS_MS);
+  await world.sleep(FAULT_DURATION_MS);
   for (const end of ends) end();
 };
 
 /** The only controller is killed. Queues, transactions and records with an id wait for it, and all else goes on. */
-export const noController: Episode = async ({ world, cluster, progress, applications }) => {
+export const noController: FaultEpisode = async ({ world, cluster, progress, applications }) => {
   const waiting = ['workers', 'mailer', 'processor', 'writer of ids'];
-  progress.happened({ what: 'the leases end' });
+  progress.noteTransientProblem({ what: 'the leases end' });
   const ends = [
     progress.begin({
       what: 'there is no controller',
       touches: ({ application }) => waiting.includes(application),
       causes: ['unavailable'],
     }),
-    await beginOutage(cluster, CONTROLLER, 'kill'),
+    await beginOutage(cluster, CONTROLLER_ID, 'kill'),
   ];
   await world.sleep(FENCED_AFTER_MS);
   applications.send({ topic: 'events', key: 'dora', value: 'once', id: 'order-1' });
-  await world.sleep(LASTS_MS);
+  await world.sleep(FAULT_DURATION_MS);
   for (const end of ends) end();
 };
 
 /** One broker is lost, which only `audit` may notice, or two are, which stops everything. */
-export const lostBrokers: Episode = async (setting) => {
+export const lostBrokers: FaultEpisode = async (setting) => {
   const { world, prng, cluster, progress } = setting;
   const first = prng.pick(cluster.ids);
   const ids = prng.chance(0.5) ? [first] : cluster.ids.filter((id) => id !== first);
@@ -126,18 +126,18 @@ export const lostBrokers: Episode = async (setting) => {
       : progress.begin({ what, causes: ['unavailable', 'disconnected'] }),
   ];
   for (const id of ids) ends.push(await beginOutage(cluster, id, kind, []));
-  await world.sleep(LASTS_MS);
+  await world.sleep(FAULT_DURATION_MS);
   for (const end of ends) end();
 };
 
 /** Each broker is stopped and started in turn. No client may report anything. */
-export const rollingRestart: Episode = async ({ world, prng, cluster, progress }) => {
+export const rollingRestart: FaultEpisode = async ({ world, prng, cluster, progress }) => {
   const end = progress.begin({ what: 'a rolling restart' });
   for (const id of cluster.ids) {
     const boot = await beginOutage(cluster, id, 'stop');
     await world.sleep(prng.between(0, 1_500));
     boot();
-    await cluster.until(() => cluster.unhealthy());
+    await cluster.until(() => cluster.healthProblems());
     await world.sleep(prng.between(0, 2_500));
   }
   end();

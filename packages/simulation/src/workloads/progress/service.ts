@@ -3,7 +3,7 @@ import { defined } from '@relevo/base/assert';
 import type { Timers } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { Relevo } from '@relevo/client';
-import type { KeyHolders } from '../../checkers/key-holders.ts';
+import type { KeyExclusionChecker } from '../../checkers/key-holders.ts';
 import type { ProgressChecker } from '../../checkers/progress-checker.ts';
 import type { Prng } from '../../world/prng.ts';
 import { simulatedCodecs } from '../../world/simulated-codecs.ts';
@@ -13,34 +13,34 @@ const PROBE_MS = 500;
 /** The lowest that `health()` accepts, so that a hanging handler can make `isLive` false within a run. */
 const HANGING_MS = 30_000;
 
-export interface ServiceDeps {
+export interface ApplicationProcessDeps {
   readonly world: World;
   readonly prng: Prng;
   readonly brokers: readonly string[];
   readonly progress: ProgressChecker;
-  readonly keys: KeyHolders;
+  readonly keys: KeyExclusionChecker;
 }
 
 /** A record or job that a handler has got. */
-export interface Handled {
+export interface HandledItem {
   readonly topic: string;
   readonly partition: number;
   readonly offset: number;
 }
 
-export class Service {
+export class ApplicationProcess {
   readonly host: string;
   /** What the handler does with a record besides its short work. A fault sets it, to hang or to throw. */
-  quirk: ((record: Handled, signal?: AbortSignal) => Promise<void>) | undefined;
-  readonly #deps: ServiceDeps;
-  readonly #main: (client: Relevo, service: Service) => Promise<unknown>;
+  extraBehaviour: ((record: HandledItem, signal?: AbortSignal) => Promise<void>) | undefined;
+  readonly #deps: ApplicationProcessDeps;
+  readonly #main: (client: Relevo, service: ApplicationProcess) => Promise<unknown>;
   #timers: Timers | undefined;
 
   /** The run fails if `main` ends. */
   constructor(
     host: string,
-    deps: ServiceDeps,
-    main: (client: Relevo, service: Service) => Promise<unknown>,
+    deps: ApplicationProcessDeps,
+    main: (client: Relevo, service: ApplicationProcess) => Promise<unknown>,
   ) {
     this.host = host;
     this.#deps = deps;
@@ -63,7 +63,7 @@ export class Service {
       (error: unknown) => world.fail(error),
     );
     const probe = (): void => {
-      progress.heard(this.host, client.health({ hangingMs: HANGING_MS }));
+      progress.noteProbeAnswer(this.host, client.health({ hangingMs: HANGING_MS }));
       ports.timers.after(PROBE_MS, probe);
     };
     probe();
@@ -81,8 +81,8 @@ export class Service {
   }
 
   /** The body of every handler. */
-  async handle(record: Handled, signal?: AbortSignal): Promise<void> {
+  async handle(record: HandledItem, signal?: AbortSignal): Promise<void> {
     await this.sleep(this.#deps.prng.between(0, 30));
-    await this.quirk?.(record, signal);
+    await this.extraBehaviour?.(record, signal);
   }
 }

@@ -1,14 +1,21 @@
 /** Checks each job delivery against earlier acknowledgements, attempt limits, delays, transactions and key order. */
-import { describe, effectsOf, isFinal, offsetOf, partitionOf, workerOf } from './queue-history.ts';
-import type { Delivery, Evidence, JobEvent, LoggedJob, QueueRules } from './queue-history.ts';
+import {
+  describeJobEvent,
+  effectiveEvents,
+  isFinal,
+  offsetOf,
+  partitionOf,
+  workerOf,
+} from './queue-history.ts';
+import type { Delivery, QueueEvidence, JobEvent, LoggedJob, QueueRules } from './queue-history.ts';
 
 /** How far a broker's wall clock can be from the world's time. */
 const SKEW_MS = 51;
 
-export function* checkDeliveries(evidence: Evidence): Generator<string> {
+export function* checkDeliveries(evidence: QueueEvidence): Generator<string> {
   const { jobs, rules } = evidence;
   const earlier = new Map<string, JobEvent[]>();
-  for (const event of effectsOf(evidence)) {
+  for (const event of effectiveEvents(evidence)) {
     const before = earlier.get(event.job) ?? [];
     earlier.set(event.job, [...before, event]);
     if (event.action !== 'deliver') continue;
@@ -21,7 +28,7 @@ export function* checkDeliveries(evidence: Evidence): Generator<string> {
         ({ job, answeredMs }) => job === event.job && answeredMs < event.atMs,
       )
     )
-      yield `S6 delivered-after-cancel: ${describe(event)}`;
+      yield `S6 delivered-after-cancel: ${describeJobEvent(event)}`;
   }
   if (rules.isOrdered) yield* checkOrder(evidence);
 }
@@ -37,7 +44,7 @@ function* checkClaim(claim: Delivery, before: readonly JobEvent[]): Generator<st
     workerOf(last) !== workerOf(claim) ||
     last.attempt !== claim.attempt
   )
-    yield `S7 stale-claim: ${describe(claim)} after ${last ? describe(last) : 'no delivery'}`;
+    yield `S7 stale-claim: ${describeJobEvent(claim)} after ${last ? describeJobEvent(last) : 'no delivery'}`;
 }
 
 function* checkRecord(
@@ -46,10 +53,10 @@ function* checkRecord(
   rules: QueueRules,
 ): Generator<string> {
   const { committedMs = Infinity, deliverAtMs = 0 } = job ?? {};
-  if (committedMs === Infinity) yield `aborted-read: ${describe(delivery)}`;
-  else if (delivery.atMs < committedMs) yield `precommitted-read: ${describe(delivery)}`;
+  if (committedMs === Infinity) yield `aborted-read: ${describeJobEvent(delivery)}`;
+  else if (delivery.atMs < committedMs) yield `precommitted-read: ${describeJobEvent(delivery)}`;
   if (delivery.atMs < deliverAtMs - SKEW_MS - rules.clockJumpMs)
-    yield `early: ${describe(delivery)}, due at ${deliverAtMs} ms`;
+    yield `early: ${describeJobEvent(delivery)}, due at ${deliverAtMs} ms`;
 }
 
 /**
@@ -64,10 +71,11 @@ function* checkDecisions(
   for (const event of before) {
     if (event.action === 'deliver') continue;
     if (event.outcome !== 'confirmed' && event.leaderEpoch !== delivery.leaderEpoch) continue;
-    if (isFinal(event)) yield `S1 delivered-again: ${describe(delivery)} after ${describe(event)}`;
+    if (isFinal(event))
+      yield `S1 delivered-again: ${describeJobEvent(delivery)} after ${describeJobEvent(event)}`;
     const delayMs = event.delayMs ?? (event.action === 'release' ? rules.backoffMs : 0);
     if (delivery.atMs < event.atMs + delayMs - 2 * (SKEW_MS + rules.clockJumpMs)) {
-      yield `early: ${describe(delivery)} within ${delayMs} ms of ${describe(event)}`;
+      yield `early: ${describeJobEvent(delivery)} within ${delayMs} ms of ${describeJobEvent(event)}`;
     }
   }
 }
@@ -83,11 +91,12 @@ function* checkAttempt(
   rules: QueueRules,
 ): Generator<string> {
   const { attempt, leaderEpoch } = delivery;
-  if (attempt > rules.attempts) yield `S3 above-limit: ${describe(delivery)} is attempt ${attempt}`;
+  if (attempt > rules.attempts)
+    yield `S3 above-limit: ${describeJobEvent(delivery)} is attempt ${attempt}`;
   const last = before.findLast((event) => event.action === 'deliver');
   if (last === undefined) {
     if (attempt > 1)
-      yield `S3 miscounted: ${describe(delivery)} is the first, but attempt ${attempt}`;
+      yield `S3 miscounted: ${describeJobEvent(delivery)} is the first, but attempt ${attempt}`;
     return;
   }
   const since = before
@@ -101,12 +110,12 @@ function* checkAttempt(
   );
   const least = leaderEpoch === last.leaderEpoch || isStored ? expected : last.attempt;
   if (attempt < least || attempt > expected) {
-    yield `S3 miscounted: ${describe(delivery)} is attempt ${attempt}; ${describe(last)} was attempt ${last.attempt}`;
+    yield `S3 miscounted: ${describeJobEvent(delivery)} is attempt ${attempt}; ${describeJobEvent(last)} was attempt ${last.attempt}`;
   }
 }
 
 /** Checks that the jobs of each key are delivered in offset order. Delayed jobs (`deliverAt`) are exempt. */
-function* checkOrder({ atLeaders, jobs }: Evidence): Generator<string> {
+function* checkOrder({ atLeaders, jobs }: QueueEvidence): Generator<string> {
   const furthest = new Map<string, Delivery>();
   for (const delivery of atLeaders.filter((event) => event.action === 'deliver')) {
     const job = jobs.get(delivery.job);
@@ -114,6 +123,6 @@ function* checkOrder({ atLeaders, jobs }: Evidence): Generator<string> {
     const other = furthest.get(key) ?? delivery;
     if (offsetOf(delivery.job) >= offsetOf(other.job)) furthest.set(key, delivery);
     else if (job?.deliverAtMs === undefined)
-      yield `key-order: ${describe(delivery)} after ${describe(other)}`;
+      yield `key-order: ${describeJobEvent(delivery)} after ${describeJobEvent(other)}`;
   }
 }

@@ -1,6 +1,6 @@
 /** Checks from the leaders' responses that no job is locked twice at once (invariant S2), and not too many are. */
-import { describe, partitionOf, workerOf } from './queue-history.ts';
-import type { Delivery, Evidence } from './queue-history.ts';
+import { describeJobEvent, partitionOf, workerOf } from './queue-history.ts';
+import type { Delivery, QueueEvidence } from './queue-history.ts';
 
 /** The tolerance in comparisons of lock times, because a broker's clock runs slightly fast or slow. */
 const DRIFT_MS = 1;
@@ -11,7 +11,7 @@ interface Lock extends Delivery {
   confirmedUntilMs: number;
 }
 
-export function* checkLocks(evidence: Evidence): Generator<string> {
+export function* checkLocks(evidence: QueueEvidence): Generator<string> {
   const { lockMs } = evidence.rules;
   let locks: Lock[] = [];
   for (const event of evidence.atLeaders) {
@@ -34,7 +34,7 @@ export function* checkLocks(evidence: Evidence): Generator<string> {
       locks.push({ ...event, untilMs: atMs + lockMs, confirmedUntilMs: atMs + lockMs });
     } else if (event.outcome !== 'refused') {
       const lock = locks.findLast((each) => each.job === event.job && isOwn(each));
-      if (lock === undefined) yield `S2 without-lock: ${describe(event)} was not refused`;
+      if (lock === undefined) yield `S2 without-lock: ${describeJobEvent(event)} was not refused`;
       else if (event.action === 'renew') {
         lock.untilMs = atMs + lockMs;
         if (event.outcome === 'confirmed') lock.confirmedUntilMs = lock.untilMs;
@@ -47,16 +47,17 @@ export function* checkLocks(evidence: Evidence): Generator<string> {
 function* conflicts(
   delivery: Delivery,
   held: readonly Lock[],
-  { rules, jobs }: Evidence,
+  { rules, jobs }: QueueEvidence,
 ): Generator<string> {
   const here = held.filter(({ leaderEpoch }) => leaderEpoch === delivery.leaderEpoch);
   const same = here.find(({ job }) => job === delivery.job);
-  if (same !== undefined) yield `S2 two-holders: ${describe(delivery)} during ${describe(same)}`;
+  if (same !== undefined)
+    yield `S2 two-holders: ${describeJobEvent(delivery)} during ${describeJobEvent(same)}`;
   if (here.length >= rules.locksMax)
-    yield `too-many-locks: ${describe(delivery)} while ${here.length} jobs are held`;
+    yield `too-many-locks: ${describeJobEvent(delivery)} while ${here.length} jobs are held`;
   const ofKey = held
     .filter(({ confirmedUntilMs }) => delivery.atMs < confirmedUntilMs - DRIFT_MS)
     .find(({ job }) => jobs.get(job)?.key === jobs.get(delivery.job)?.key);
   if (rules.isOrdered && ofKey !== undefined)
-    yield `key-overlap: ${describe(delivery)} during ${describe(ofKey)}`;
+    yield `key-overlap: ${describeJobEvent(delivery)} during ${describeJobEvent(ofKey)}`;
 }

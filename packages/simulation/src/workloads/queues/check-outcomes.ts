@@ -1,10 +1,10 @@
 /** Checks the responses that queue workers got, and that each job was accepted or dead-lettered exactly once. */
-import { describe, effectsOf, isFinal } from './queue-history.ts';
-import type { Acknowledgement, DeadLetter, Evidence, JobEvent } from './queue-history.ts';
+import { describeJobEvent, effectiveEvents, isFinal } from './queue-history.ts';
+import type { Acknowledgement, DeadLetter, QueueEvidence, JobEvent } from './queue-history.ts';
 
 /** Checks that each delivery and confirmation that a worker got really came from a partition leader. */
-export function* checkAnswers(evidence: Evidence): Generator<string> {
-  const effects = effectsOf(evidence);
+export function* checkLeaderResponses(evidence: QueueEvidence): Generator<string> {
+  const effects = effectiveEvents(evidence);
   const deliveries = evidence.atLeaders
     .filter((event) => event.action === 'deliver')
     .filter(({ isClaim }) => !isClaim);
@@ -26,7 +26,7 @@ export function* checkAnswers(evidence: Evidence): Generator<string> {
         atMs >= told.atMs &&
         answeredMs <= told.answeredMs,
     );
-    if (!isBacked) yield `invented-confirmation: no leader has confirmed ${describe(told)}`;
+    if (!isBacked) yield `invented-confirmation: no leader has confirmed ${describeJobEvent(told)}`;
   }
 }
 
@@ -38,7 +38,7 @@ interface Ending {
 }
 
 /** Checks that each job was accepted or dead-lettered. Call it only when the queue has finished all jobs. */
-export function* checkEndings(evidence: Evidence): Generator<string> {
+export function* checkJobsFinished(evidence: QueueEvidence): Generator<string> {
   const committed = [...evidence.jobs].filter(([, { committedMs }]) => committedMs < Infinity);
   const values = new Set(committed.map(([, { value }]) => value));
   for (const value of evidence.sent)
@@ -47,7 +47,7 @@ export function* checkEndings(evidence: Evidence): Generator<string> {
     if (value !== evidence.jobs.get(job)?.value || !values.has(value))
       yield `wrong-record: the dead letter of ${job} has "${value}"`;
   }
-  const effects = effectsOf(evidence);
+  const effects = effectiveEvents(evidence);
   const decided = evidence.acknowledgements.filter(
     (each) => isFinal(each) && each.outcome !== 'refused',
   );
@@ -55,7 +55,8 @@ export function* checkEndings(evidence: Evidence): Generator<string> {
     const isOwn = (each: { readonly job: string }): boolean => each.job === job;
     const ending = { job, decisions: decided.filter(isOwn), atLeaders: effects.filter(isOwn) };
     const confirmed = ending.decisions.filter(isConfirmed);
-    if (confirmed.length > 1) yield `S1 finished-twice: ${confirmed.map(describe).join(' and ')}`;
+    if (confirmed.length > 1)
+      yield `S1 finished-twice: ${confirmed.map(describeJobEvent).join(' and ')}`;
     const [letter, ...copies] = evidence.deadLetters.filter(isOwn);
     if (copies.length > 0) yield `duplicate-dead-letter: ${job} has ${copies.length + 1}`;
     const { outcome = 'finished' } = evidence.cancellations.find(isOwn) ?? {};
@@ -79,7 +80,7 @@ function mayHaveEndedBy(wanted: 'accept' | 'reject', { decisions, atLeaders }: E
   );
 }
 
-function* checkAccepted(ending: Ending, { results }: Evidence): Generator<string> {
+function* checkAccepted(ending: Ending, { results }: QueueEvidence): Generator<string> {
   const { job, decisions } = ending;
   if (!mayHaveEndedBy('accept', ending))
     yield `lost-job: ${job} was neither accepted nor dead-lettered`;
@@ -93,11 +94,12 @@ function* checkAccepted(ending: Ending, { results }: Evidence): Generator<string
 function* checkFailed(
   ending: Ending,
   { reason, attempts }: DeadLetter,
-  { rules }: Evidence,
+  { rules }: QueueEvidence,
 ): Generator<string> {
   const { job, decisions, atLeaders } = ending;
   const accept = decisions.find((each) => each.action === 'accept' && isConfirmed(each));
-  if (accept !== undefined) yield `S1 finished-twice: ${describe(accept)} and a dead letter`;
+  if (accept !== undefined)
+    yield `S1 finished-twice: ${describeJobEvent(accept)} and a dead letter`;
   const last = atLeaders.findLast((event) => event.action === 'deliver');
   const isExhausted = attempts === rules.attempts && last?.attempt === attempts;
   if (reason === 'rejected' ? !mayHaveEndedBy('reject', ending) : !isExhausted) {

@@ -1,6 +1,6 @@
 /** Checks that in the share coordinator's log, offsets and epochs never fall, and no confirmed change is missing. */
-import { describe, effectsOf, offsetOf, partitionOf } from './queue-history.ts';
-import type { Evidence, JobEvent, StoredState } from './queue-history.ts';
+import { describeJobEvent, effectiveEvents, offsetOf, partitionOf } from './queue-history.ts';
+import type { QueueEvidence, JobEvent, StoredShareState } from './queue-history.ts';
 
 const GROWING = [
   ['S3 start-offset', 'startOffset'],
@@ -8,7 +8,7 @@ const GROWING = [
   ['S4 stale-state', 'stateEpoch'],
 ] as const;
 
-export function* checkStates(evidence: Evidence): Generator<string> {
+export function* checkShareStates(evidence: QueueEvidence): Generator<string> {
   const latest = new Map<string, number>();
   for (const state of evidence.states) {
     for (const [anomaly, field] of GROWING) {
@@ -20,7 +20,7 @@ export function* checkStates(evidence: Evidence): Generator<string> {
       latest.set(name, now);
     }
   }
-  for (const event of effectsOf(evidence)) {
+  for (const event of effectiveEvents(evidence)) {
     const name = partitionOf(event.job);
     yield* checkEvent(
       event,
@@ -32,13 +32,13 @@ export function* checkStates(evidence: Evidence): Generator<string> {
 
 function* checkEvent(
   event: JobEvent,
-  states: readonly StoredState[],
+  states: readonly StoredShareState[],
   isOrdered: boolean,
 ): Generator<string> {
   if (event.action === 'deliver') {
     const start = states.findLast(({ writtenMs }) => writtenMs < event.atMs)?.startOffset ?? 0;
     if (offsetOf(event.job) < start)
-      yield `S3 below-start: ${describe(event)}, though the queue starts at ${start}`;
+      yield `S3 below-start: ${describeJobEvent(event)}, though the queue starts at ${start}`;
   } else if (event.outcome === 'confirmed' && (isOrdered || event.action !== 'renew')) {
     const isStored = states.some(
       ({ leaderEpoch, writtenMs, replicatedMs }) =>
@@ -47,12 +47,12 @@ function* checkEvent(
         replicatedMs <= event.answeredMs,
     );
     if (!isStored)
-      yield `S4 not-stored: ${describe(event)} was confirmed without a replicated write of leader epoch ${event.leaderEpoch}`;
+      yield `S4 not-stored: ${describeJobEvent(event)} was confirmed without a replicated write of leader epoch ${event.leaderEpoch}`;
   }
 }
 
 /** Describes each partition's first unfinished job: a committed one at or after the share group's start offset. */
-export function unfinishedJobs({ jobs, states }: Evidence): string[] {
+export function unfinishedJobs({ jobs, states }: QueueEvidence): string[] {
   const starts = new Map(states.map(({ partition, startOffset }) => [partition, startOffset]));
   const found: string[] = [];
   for (const [job, { committedMs }] of jobs) {

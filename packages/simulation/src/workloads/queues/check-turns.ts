@@ -2,8 +2,8 @@
  * Bounds how often a ready job is overtaken in its partition (S9). Due jobs and new ones take turns,
  * so at most one younger job passes for each older one that is delivered meanwhile.
  */
-import { describe, effectsOf, partitionOf } from './queue-history.ts';
-import type { Delivery, Evidence, JobEvent } from './queue-history.ts';
+import { describeJobEvent, effectiveEvents, partitionOf } from './queue-history.ts';
+import type { Delivery, QueueEvidence, JobEvent } from './queue-history.ts';
 
 /** A job counts as younger only by this much, because clocks differ, and a leader must read a job first. */
 const MARGIN_MS = 200;
@@ -22,7 +22,7 @@ interface Turn {
 }
 
 /** Needs a history without transactions, and with one job for each key: no job then waits for another. */
-export function* checkTurns(evidence: Evidence): Generator<string> {
+export function* checkDeliveryFairness(evidence: QueueEvidence): Generator<string> {
   const turns = turnsOf(evidence);
   for (const { delivery, readyMs } of turns.filter(({ hasWaited }) => hasWaited)) {
     const meanwhile = turns.filter(
@@ -39,14 +39,14 @@ export function* checkTurns(evidence: Evidence): Generator<string> {
     const epochs = new Set(meanwhile.map((turn) => turn.delivery.leaderEpoch)).size;
     const allowed = meanwhile.length - younger.length + SPARE_JOBS * epochs;
     if (passed > allowed)
-      yield `S9 overtaken: ${describe(delivery)} was ready at ${readyMs.toFixed(1)} ms, and ${passed} younger jobs passed it; ${allowed} may`;
+      yield `S9 overtaken: ${describeJobEvent(delivery)} was ready at ${readyMs.toFixed(1)} ms, and ${passed} younger jobs passed it; ${allowed} may`;
   }
 }
 
-function turnsOf(evidence: Evidence): Turn[] {
+function turnsOf(evidence: QueueEvidence): Turn[] {
   const turns: Turn[] = [];
   const jobs = new Map<string, { turn: Turn; answer?: JobEvent }>();
-  for (const event of effectsOf(evidence)) {
+  for (const event of effectiveEvents(evidence)) {
     const last = jobs.get(event.job);
     if (event.action !== 'deliver') {
       if (last === undefined) continue;

@@ -2,12 +2,12 @@
 import { RelevoError } from '@relevo/client';
 import { connectSdk, pause } from '../stage.ts';
 import type { QueueActor } from './queue-stage.ts';
-import { POISON } from './work.ts';
+import { POISON_PREFIX } from './work.ts';
 
 const KEYS = 8;
 const TRANSACTION_TIMEOUT_MS = 1_000;
 
-class WantedAbort extends Error {}
+class DeliberateAbort extends Error {}
 
 interface NewJob {
   readonly topic: string;
@@ -23,7 +23,7 @@ export async function produceJobs(actor: QueueActor): Promise<void> {
   const newJob = (): NewJob => ({
     topic: prng.pick(stage.topics),
     key: `key ${prng.integer(1, KEYS)}`,
-    value: `${prng.chance(0.06) ? POISON : 'job'} ${++number}`,
+    value: `${prng.chance(0.06) ? POISON_PREFIX : 'job'} ${++number}`,
     ...(prng.chance(0.2) && { deliverAt: ports.clock.wallMs() + prng.integer(-100, 1_200) }),
   });
   const keepSending = async (
@@ -36,7 +36,7 @@ export async function produceJobs(actor: QueueActor): Promise<void> {
         await send(jobs);
         stage.history.sent.push(...jobs.map(({ value }) => value));
       } catch (error) {
-        if (!(error instanceof RelevoError || error instanceof WantedAbort)) throw error;
+        if (!(error instanceof RelevoError || error instanceof DeliberateAbort)) throw error;
         stage.count(`producer: ${error instanceof RelevoError ? error.code : 'aborts'}`);
       }
       await pause(actor, prng.between(0.5, 1.5) * everyMs);
@@ -53,7 +53,7 @@ export async function produceJobs(actor: QueueActor): Promise<void> {
       producer.transaction(async (tx) => {
         await Promise.all(jobs.map((job) => tx.send(job)));
         await pause(actor, prng.pick([0, 100]));
-        if (prng.chance(0.5)) throw new WantedAbort();
+        if (prng.chance(0.5)) throw new DeliberateAbort();
       });
     sending.push(keepSending(700, transact));
   }

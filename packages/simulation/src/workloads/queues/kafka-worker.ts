@@ -18,11 +18,11 @@ import { findCoordinator } from '../kafka/find-coordinator.ts';
 import type { KafkaClient, VersionLimits } from '../kafka/kafka-client.ts';
 import { KafkaDisconnected } from '../kafka/kafka-link.ts';
 import { connectKafka } from '../stage.ts';
-import type { Action, Outcome } from './queue-history.ts';
+import type { AcknowledgementAction, AcknowledgementOutcome } from './queue-history.ts';
 import { textOf } from './queue-logs.ts';
-import { JOBS, QUEUE, jobName, offsetsIn } from './queue-stage.ts';
+import { JOBS_TOPIC, QUEUE_NAME, jobName, offsetsIn } from './queue-stage.ts';
 import type { QueueActor } from './queue-stage.ts';
-import { outcomeOf, workOn } from './work.ts';
+import { outcomeOf, workOnJob } from './work.ts';
 
 const METADATA_WITH_TOPIC_IDS = [3, [10, Infinity]] as const;
 /** Kafka's acknowledge types, indexed by their numbers on the wire. */
@@ -61,13 +61,13 @@ export async function workWithKafka(actor: QueueActor): Promise<void> {
 async function sendHeartbeats(member: Member): Promise<void> {
   const client = connectKafka(member.actor);
   const request = shareGroupHeartbeatRequest({
-    groupId: QUEUE,
+    groupId: QUEUE_NAME,
     memberId: member.memberId,
-    subscribedTopicNames: [JOBS],
+    subscribedTopicNames: [JOBS_TOPIC],
   });
   for (let memberEpoch = 0; ;) {
-    await client.refresh([JOBS]);
-    const node = await findCoordinator(client, 'group', QUEUE);
+    await client.refresh([JOBS_TOPIC]);
+    const node = await findCoordinator(client, 'group', QUEUE_NAME);
     if (node === undefined) continue;
     for (;;) {
       const response = await client
@@ -90,14 +90,14 @@ async function openSessions(member: Member): Promise<void> {
   const { client } = member;
   const open = new Set<number>();
   for (;;) {
-    const isKnown = client.leaders(JOBS).size >= Math.max(1, member.assigned.length);
-    await (isKnown ? client.pause(LOOK_MS) : client.refresh([JOBS]));
-    for (const { node } of client.leaders(JOBS).values()) {
+    const isKnown = client.leaders(JOBS_TOPIC).size >= Math.max(1, member.assigned.length);
+    await (isKnown ? client.pause(LOOK_MS) : client.refresh([JOBS_TOPIC]));
+    for (const { node } of client.leaders(JOBS_TOPIC).values()) {
       if (open.has(node)) continue;
       open.add(node);
       new ShareSession(member, node).run().then(
         () => open.delete(node),
-        (error: unknown) => client.wrong(error),
+        (error: unknown) => client.reportViolation(error),
       );
     }
   }
@@ -106,8 +106,8 @@ async function openSessions(member: Member): Promise<void> {
 interface Unsent {
   readonly partition: number;
   readonly offset: number;
-  readonly action: Action;
-  readonly answer: (outcome: Outcome) => void;
+  readonly action: AcknowledgementAction;
+  readonly answer: (outcome: AcknowledgementOutcome) => void;
 }
 
 interface Answer {
@@ -131,7 +131,7 @@ class ShareSession {
   constructor(member: Member, node: number) {
     this.#member = member;
     this.#node = node;
-    this.#topicId = member.client.topicId(JOBS);
+    this.#topicId = member.client.topicId(JOBS_TOPIC);
   }
 
   /** Fetches and acknowledges jobs at one broker, until it leads none of our partitions and no job is running. */
@@ -147,7 +147,9 @@ class ShareSession {
 
   #led(): number[] {
     const { assigned, client } = this.#member;
-    return assigned.filter((partition) => client.leaders(JOBS).get(partition)?.node === this.#node);
+    return assigned.filter(
+      (partition) => client.leaders(JOBS_TOPIC).get(partition)?.node === this.#node,
+    );
   }
 
   async #exchange(): Promise<void> {
@@ -163,7 +165,7 @@ class ShareSession {
     for (const part of answer?.fetched ?? []) this.#start(part);
     this.#epoch = answer?.errorCode === 0 ? this.#epoch + 1 : 0;
     if (answer?.errorCode !== 0 || answer.fetched.some(({ errorCode }) => errorCode !== 0))
-      await client.refresh([JOBS]);
+      await client.refresh([JOBS_TOPIC]);
   }
 
   /** Removes and returns the acknowledgements for the next request: at most one per job, sorted by offset. */
@@ -190,7 +192,7 @@ class ShareSession {
     }));
     const topics = [{ topicId: this.#topicId, partitions }];
     return {
-      groupId: QUEUE,
+      groupId: QUEUE_NAME,
       memberId,
       shareSessionEpoch: this.#epoch,
       isRenewAck: sent.some(isRenewal),
@@ -239,7 +241,7 @@ class ShareSession {
       for (const offset of offsetsIn(range)) {
         const value = textOf(decoded.find((record) => record.offset === offset)?.value);
         this.#work(partition, offset, value, range.deliveryCount).catch((error: unknown) =>
-          this.#member.client.wrong(error),
+          this.#member.client.reportViolation(error),
         );
       }
     }
@@ -248,7 +250,7 @@ class ShareSession {
   async #work(partition: number, offset: number, value: string, attempt: number): Promise<void> {
     const { actor, version } = this.#member;
     this.#working++;
-    await workOn(actor, {
+    await workOnJob(actor, {
       job: jobName(partition, offset),
       value,
       attempt,
@@ -266,7 +268,7 @@ class ShareSession {
 
 const isRenewal = ({ action }: Unsent): boolean => action === 'renew';
 
-function outcomeIn(answer: Answer | undefined, partition: number): Outcome {
+function outcomeIn(answer: Answer | undefined, partition: number): AcknowledgementOutcome {
   if (answer === undefined) return 'unknown';
   const part =
     answer.errorCode === 0

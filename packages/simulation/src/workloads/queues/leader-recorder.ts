@@ -8,13 +8,13 @@ import type { AcknowledgeRequest } from '@relevo/node/peers/calls/queues';
 import { topicAt } from '@relevo/queues/shares/partition-leaders';
 import type { PartitionAddress } from '@relevo/replicas/partition-io';
 import type { BrokerParts } from '@relevo/server/node-types';
-import type { Acknowledgement, Decision, LeaderEvent } from './queue-history.ts';
-import { QUEUE, jobName, offsetsIn } from './queue-stage.ts';
-import type { QueueStage } from './queue-stage.ts';
+import type { Acknowledgement, WorkerDecision, LeaderEvent } from './queue-history.ts';
+import { QUEUE_NAME, jobName, offsetsIn } from './queue-stage.ts';
+import type { QueueContext } from './queue-stage.ts';
 import { outcomeOf } from './work.ts';
 
 export function recordLeader(
-  { world, history, topics }: QueueStage,
+  { world, history, topics }: QueueContext,
   { shares, partitions, image }: BrokerParts,
 ): void {
   const acquire = shares.acquire.bind(shares);
@@ -38,7 +38,7 @@ export function recordLeader(
 
   shares.acquire = (request, done) =>
     acquire(request, (outcome) => {
-      if (request.group !== QUEUE) return done(outcome);
+      if (request.group !== QUEUE_NAME) return done(outcome);
       for (const { at, ranges } of outcome.partitions.filter((part) => part.kind === 'acquired')) {
         for (const range of ranges) {
           const facts = { ...factsOf(request.member, at), attempt: range.deliveryCount };
@@ -56,7 +56,7 @@ export function recordLeader(
   shares.claim = (request, done) =>
     claim(request, (outcome) => {
       const { group, member, at, jobs } = request;
-      if (group !== QUEUE || 'code' in outcome) return done(outcome);
+      if (group !== QUEUE_NAME || 'code' in outcome) return done(outcome);
       for (const each of jobs) {
         const job = jobName(at.partition, each.offset, topicOf(at));
         world.count(`claim: ${outcome.get(each) ?? 'granted'}`);
@@ -73,7 +73,7 @@ export function recordLeader(
     });
 
   shares.acknowledge = (request, done) => {
-    if (request.group !== QUEUE) return acknowledge(request, done);
+    if (request.group !== QUEUE_NAME) return acknowledge(request, done);
     const { member, at, acknowledgements } = request;
     const open: Pick<Acknowledgement, 'outcome' | 'answeredMs'> = {
       outcome: 'unknown',
@@ -98,7 +98,7 @@ export function recordLeader(
   };
 
   shares.releaseAll = (member, some) => {
-    if (member.group !== QUEUE) return releaseAll(member, some);
+    if (member.group !== QUEUE_NAME) return releaseAll(member, some);
     const all = topics
       .flatMap((name) => image().topicsByName.get(name) ?? [])
       .flatMap((topic) =>
@@ -114,7 +114,7 @@ export function recordLeader(
   };
 }
 
-function decisionOf(range: AcknowledgeRequest['acknowledgements'][number]): Decision {
+function decisionOf(range: AcknowledgeRequest['acknowledgements'][number]): WorkerDecision {
   if (range.type === 'gap')
     throw new Error('a job was acknowledged as a gap, but the topic has none');
   if (range.type === 'release' || range.type === 'postpone')

@@ -2,43 +2,43 @@
 import { RelevoError } from '@relevo/client';
 import type { Job } from '@relevo/client';
 import { connectSdk, pause } from '../stage.ts';
-import { describe } from './queue-history.ts';
-import type { Cancellation, Decision, Evidence } from './queue-history.ts';
-import { JOBS, QUEUE, jobName, receiptOf } from './queue-stage.ts';
+import { describeJobEvent } from './queue-history.ts';
+import type { Cancellation, WorkerDecision, QueueEvidence } from './queue-history.ts';
+import { JOBS_TOPIC, QUEUE_NAME, jobName, parseJobName } from './queue-stage.ts';
 import type { QueueActor } from './queue-stage.ts';
-import { call, outcomeOfError, receivedOf } from './sdk-workers.ts';
-import { decide, noteSent } from './work.ts';
+import { applyDecision, outcomeOfError, receivedJobOf } from './sdk-workers.ts';
+import { drawDecision, recordAcknowledgement } from './work.ts';
 
 /** One call of a handler. */
-export interface Start {
+export interface HandlerStart {
   readonly job: string;
   readonly atMs: number;
   readonly signal: AbortSignal;
-  readonly decision: Decision;
+  readonly decision: WorkerDecision;
 }
 
 /** Runs jobs of up to three seconds, postpones some, and notes each one in `starts`. */
-export async function workLong(
+export async function runLongJobs(
   actor: QueueActor,
-  starts: Start[],
+  starts: HandlerStart[],
   concurrency: number,
 ): Promise<void> {
   const { stage, prng } = actor;
   const handler = async (job: Job): Promise<void> => {
-    const received = receivedOf(job);
+    const received = receivedJobOf(job);
     const isEnding = stage.phase === 'ending';
-    const decision: Decision =
+    const decision: WorkerDecision =
       !isEnding && prng.chance(0.15)
         ? { action: 'postpone', delayMs: prng.pick([0, 600]) }
-        : decide(actor, { ...received, can: [] });
+        : drawDecision(actor, { ...received, can: [] });
     stage.history.received.push(received);
     starts.push({ job: received.job, atMs: stage.world.nowMs, signal: job.signal, decision });
     if (!isEnding) await pause(actor, prng.between(0, prng.pick([10, 500, 3_000])));
-    const answered = noteSent(actor, received.job, decision);
-    answered(await call(actor, job, decision).then(() => 'confirmed', outcomeOfError));
+    const answered = recordAcknowledgement(actor, received.job, decision);
+    answered(await applyDecision(actor, job, decision).then(() => 'confirmed', outcomeOfError));
   };
   const client = await connectSdk(actor);
-  await client.queue({ group: QUEUE, topics: stage.topics }).run({ concurrency, handler });
+  await client.queue({ group: QUEUE_NAME, topics: stage.topics }).run({ concurrency, handler });
 }
 
 /** Cancels jobs that a worker has just received, and new ones. */
@@ -50,7 +50,7 @@ export async function cancelJobs(actor: QueueActor): Promise<void> {
   const newJob = async (): Promise<string> => {
     const deliverAt = ports.clock.wallMs() + prng.pick([0, 500]);
     const { partition, offset } = await producer.send({
-      topic: JOBS,
+      topic: JOBS_TOPIC,
       key: 'key 1',
       value: 'unwanted',
       deliverAt,
@@ -63,7 +63,7 @@ export async function cancelJobs(actor: QueueActor): Promise<void> {
       if (cancellations.some((each) => each.job === job)) continue;
       const cancellation: Cancellation = { job, outcome: 'unknown', answeredMs: Infinity };
       cancellations.push(cancellation);
-      const { outcome } = await client.admin.queues.cancel(QUEUE, receiptOf(job));
+      const { outcome } = await client.admin.queues.cancel(QUEUE_NAME, parseJobName(job));
       Object.assign(cancellation, { outcome, answeredMs: stage.world.nowMs });
       stage.count(`cancel: ${outcome}`);
     } catch (error) {
@@ -74,9 +74,9 @@ export async function cancelJobs(actor: QueueActor): Promise<void> {
 }
 
 /** Checks the starts of workers that no fault has hit: they keep their jobs, and what they accept never runs again. */
-export function* checkStarts(
-  starts: readonly Start[],
-  { atLeaders, cancellations }: Evidence,
+export function* checkHandlerStarts(
+  starts: readonly HandlerStart[],
+  { atLeaders, cancellations }: QueueEvidence,
 ): Generator<string> {
   const deliveries = atLeaders.filter((event) => event.action === 'deliver');
   for (const { job, atMs, signal, decision } of starts) {
@@ -84,6 +84,6 @@ export function* checkStarts(
       yield `S7 aborted: ${job}, started at ${atMs} ms: ${String(signal.reason)}`;
     const again = deliveries.find((each) => each.job === job && each.atMs > atMs && !each.isClaim);
     if (decision.action === 'accept' && again !== undefined)
-      yield `S7 started-twice: ${describe(again)}, though a living worker started it at ${atMs} ms`;
+      yield `S7 started-twice: ${describeJobEvent(again)}, though a living worker started it at ${atMs} ms`;
   }
 }

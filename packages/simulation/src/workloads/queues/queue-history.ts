@@ -14,28 +14,34 @@ export interface QueueRules {
   readonly clockJumpMs: number;
 }
 
-export type Action = 'accept' | 'release' | 'reject' | 'renew' | 'giveBack' | 'postpone';
+export type AcknowledgementAction =
+  | 'accept'
+  | 'release'
+  | 'reject'
+  | 'renew'
+  | 'giveBack'
+  | 'postpone';
 
 /** The result of a job's acknowledgement. It is `unknown` if the response was lost or reported a timeout. */
-export type Outcome = 'confirmed' | 'refused' | 'unknown';
+export type AcknowledgementOutcome = 'confirmed' | 'refused' | 'unknown';
 
-export interface Decision {
-  readonly action: Action;
+export interface WorkerDecision {
+  readonly action: AcknowledgementAction;
   /** How long a released job waits before it is delivered again. Default: the queue's back-off. */
   readonly delayMs?: number | undefined;
   /** The result that is stored with an accepted job. It is unique in the run. */
   readonly result?: string | undefined;
 }
 
-export interface Acknowledgement extends Decision {
+export interface Acknowledgement extends WorkerDecision {
   readonly job: string;
   readonly holder: string;
   readonly atMs: number;
-  outcome: Outcome;
+  outcome: AcknowledgementOutcome;
   answeredMs: number;
 }
 
-export interface Received {
+export interface ReceivedJob {
   readonly job: string;
   readonly value: string;
   readonly attempt: number;
@@ -71,7 +77,7 @@ export interface QueueHistory {
   /** The values whose send or transaction was confirmed. */
   readonly sent: string[];
   /** The jobs that the workers have received. */
-  readonly received: Received[];
+  readonly received: ReceivedJob[];
   readonly acknowledgements: Acknowledgement[];
   readonly cancellations: Cancellation[];
   /** The deliveries and acknowledgements as the partition leaders saw them, in the order in which they happened. */
@@ -96,7 +102,7 @@ export interface DeadLetter {
 }
 
 /** A ShareSnapshot or ShareUpdate. */
-export interface StoredState {
+export interface StoredShareState {
   readonly partition: string;
   readonly startOffset: number;
   readonly leaderEpoch: number;
@@ -110,11 +116,11 @@ export interface QueueLogs {
   readonly jobs: ReadonlyMap<string, LoggedJob>;
   readonly deadLetters: readonly DeadLetter[];
   /** The share coordinator's records in log order, including those that compaction has removed. */
-  readonly states: readonly StoredState[];
+  readonly states: readonly StoredShareState[];
 }
 
 /** The input of the queue checkers: what clients and leaders did, the logs, and the queue's settings. */
-export interface Evidence extends QueueHistory, QueueLogs {
+export interface QueueEvidence extends QueueHistory, QueueLogs {
   readonly rules: QueueRules;
 }
 
@@ -122,7 +128,7 @@ export const partitionOf = (job: string): string => job.slice(0, job.indexOf('@'
 export const offsetOf = (job: string): number => Number(job.slice(job.indexOf('@') + 1));
 
 /** The deliveries, and the acknowledgements that a leader has not refused. */
-export const effectsOf = (evidence: Evidence): JobEvent[] =>
+export const effectiveEvents = (evidence: QueueEvidence): JobEvent[] =>
   evidence.atLeaders
     .filter((event) => event.action !== 'leave')
     .filter((event) => event.action === 'deliver' || event.outcome !== 'refused');
@@ -133,5 +139,9 @@ export const workerOf = ({ holder }: Delivery): string => holder.replace(/\/\d+$
 export const isFinal = ({ action }: Pick<LeaderEvent, 'action'>): boolean =>
   action === 'accept' || action === 'reject';
 
-export const describe = ({ action, job, holder, atMs }: Acknowledgement | Delivery): string =>
-  `${action} ${job} (${holder}, ${atMs.toFixed(1)} ms)`;
+export const describeJobEvent = ({
+  action,
+  job,
+  holder,
+  atMs,
+}: Acknowledgement | Delivery): string => `${action} ${job} (${holder}, ${atMs.toFixed(1)} ms)`;

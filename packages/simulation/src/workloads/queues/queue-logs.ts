@@ -13,20 +13,20 @@ import { readBatchHeader } from '@relevo/record/batch-header';
 import { decodeRecords } from '@relevo/record/records';
 import type { RecordView } from '@relevo/record/records';
 import { WALL_EPOCH_MS } from '../../world/simulated-process.ts';
-import type { Appended } from '../../checkers/log-recorder.ts';
-import type { DeadLetter, LoggedJob, QueueLogs, StoredState } from './queue-history.ts';
-import { DEAD_LETTERS, JOBS } from './queue-stage.ts';
+import type { AppendedBatches } from '../../checkers/log-recorder.ts';
+import type { DeadLetter, LoggedJob, QueueLogs, StoredShareState } from './queue-history.ts';
+import { DEAD_LETTER_TOPIC, JOBS_TOPIC } from './queue-stage.ts';
 
 /** Extracts jobs, dead letters and coordinator states from the logs. `topics` maps topic ids to names. */
 export function readQueueLogs(
-  logs: ReadonlyMap<string, readonly Appended[]>,
+  logs: ReadonlyMap<string, readonly AppendedBatches[]>,
   topics: ReadonlyMap<string, string>,
 ): QueueLogs {
   const ofTopic = (topic: string) =>
     [...logs].filter(([name]) => name.startsWith(topic)).map(([, log]) => log);
   return {
-    jobs: new Map(ofTopic(JOBS).flatMap((log) => [...jobsIn(log)])),
-    deadLetters: ofTopic(DEAD_LETTERS)
+    jobs: new Map(ofTopic(JOBS_TOPIC).flatMap((log) => [...jobsIn(log)])),
+    deadLetters: ofTopic(DEAD_LETTER_TOPIC)
       .flat()
       .flatMap(({ bytes }) => decodeRecords(bytes).map(deadLetterOf)),
     states: ofTopic(SHARE_STATE_TOPIC)
@@ -35,7 +35,7 @@ export function readQueueLogs(
   };
 }
 
-function* jobsIn(log: readonly Appended[]): Generator<[string, LoggedJob]> {
+function* jobsIn(log: readonly AppendedBatches[]): Generator<[string, LoggedJob]> {
   for (const batch of log.filter(({ marker }) => marker === undefined)) {
     const end = readBatchHeader(batch.bytes, 0).isTransactional
       ? log.find(
@@ -70,9 +70,9 @@ function deadLetterOf(record: RecordView): DeadLetter {
 }
 
 function statesIn(
-  { bytes, writtenMs, replicatedMs }: Appended,
+  { bytes, writtenMs, replicatedMs }: AppendedBatches,
   topics: ReadonlyMap<string, string>,
-): StoredState[] {
+): StoredShareState[] {
   return decodeRecords(bytes).flatMap(({ key, value }) => {
     if (key === null || value === null) return [];
     const isUpdate = recordType(key) === shareUpdateRecord.type;

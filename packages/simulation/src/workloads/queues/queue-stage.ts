@@ -1,24 +1,24 @@
 /** The topic names, types and helpers that the producers and workers of the queue workload share. */
 import type { JobReceipt } from '@relevo/client';
-import type { Actor, Stage } from '../stage.ts';
+import type { Actor, WorkloadContext } from '../stage.ts';
 import type { QueueHistory, QueueRules } from './queue-history.ts';
 
-export const QUEUE = 'crew';
-export const JOBS = 'jobs';
+export const QUEUE_NAME = 'crew';
+export const JOBS_TOPIC = 'jobs';
 /** The topic of high-priority jobs, which only the SDK's workers read. Its name must start with "jobs". */
-export const URGENT_JOBS = 'jobs_urgent';
-export const DEAD_LETTERS = 'failed';
+export const URGENT_JOBS_TOPIC = 'jobs_urgent';
+export const DEAD_LETTER_TOPIC = 'failed';
 
-export interface QueueStage extends Stage {
+export interface QueueContext extends WorkloadContext {
   /** The topics with jobs, highest priority first. */
   readonly topics: readonly string[];
   readonly rules: QueueRules;
   readonly history: QueueHistory;
 }
 
-export type QueueActor = Actor<QueueStage>;
+export type QueueActor = Actor<QueueContext>;
 
-export const jobName = (partition: number, offset: number, topic: string = JOBS): string =>
+export const jobName = (partition: number, offset: number, topic: string = JOBS_TOPIC): string =>
   `${topic}-${partition}@${offset}`;
 
 export const offsetsIn = (range: {
@@ -31,7 +31,7 @@ export const offsetsIn = (range: {
   );
 
 /** Parses a job name such as `jobs-0@17` into topic, partition and offset. */
-export function receiptOf(job: string): JobReceipt {
+export function parseJobName(job: string): JobReceipt {
   const [topic = '', partition, offset] = job.split(/[-@]/);
   return { topic, partition: Number(partition), offset: Number(offset) };
 }

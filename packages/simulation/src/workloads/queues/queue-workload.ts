@@ -4,25 +4,31 @@ import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import { REPORT_INTERVAL_MS } from '@relevo/node/coordinators/min-offset-sender';
 import { storedLog } from '../../checkers/log-recorder.ts';
 import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
-import { report } from '../../cluster/run.ts';
-import { Faults } from '../../faults/aimed-faults.ts';
+import { failOnAnomalies } from '../../cluster/run.ts';
+import { TargetedFaults } from '../../faults/aimed-faults.ts';
 import type { Prng } from '../../world/prng.ts';
 import type { World } from '../../world/world.ts';
-import { SESSION_TIMEOUT_MS, bootActor, stageOf, untilDone } from '../stage.ts';
+import { SESSION_TIMEOUT_MS, bootActor, createWorkloadContext, untilDone } from '../stage.ts';
 import { connectClient } from '../workload.ts';
 import { checkDeliveries } from './check-deliveries.ts';
 import { checkLocks } from './check-locks.ts';
-import { checkAnswers, checkEndings } from './check-outcomes.ts';
-import { checkStates, unfinishedJobs } from './check-states.ts';
+import { checkLeaderResponses, checkJobsFinished } from './check-outcomes.ts';
+import { checkShareStates, unfinishedJobs } from './check-states.ts';
 import { produceJobs } from './job-producer.ts';
 import { workWithKafka } from './kafka-worker.ts';
 import { recordLeader } from './leader-recorder.ts';
-import type { Evidence, Outcome, QueueRules } from './queue-history.ts';
+import type { QueueEvidence, AcknowledgementOutcome, QueueRules } from './queue-history.ts';
 import { readQueueLogs } from './queue-logs.ts';
-import { DEAD_LETTERS, JOBS, QUEUE, URGENT_JOBS, receiptOf } from './queue-stage.ts';
-import type { QueueActor, QueueStage } from './queue-stage.ts';
+import {
+  DEAD_LETTER_TOPIC,
+  JOBS_TOPIC,
+  QUEUE_NAME,
+  URGENT_JOBS_TOPIC,
+  parseJobName,
+} from './queue-stage.ts';
+import type { QueueActor, QueueContext } from './queue-stage.ts';
 import { workOnRelay } from './relay-worker.ts';
-import { replay } from './replay.ts';
+import { replayQueue } from './replay.ts';
 import { workInLoop, workWithHandler } from './sdk-workers.ts';
 
 const WORKERS = {
@@ -67,11 +73,11 @@ interface QueueOptions {
 export class QueueWorkload {
   /** The workers, each with the function that boots it. */
   readonly clients: ReadonlyMap<string, () => void>;
-  readonly faults: Faults;
+  readonly faults: TargetedFaults;
   readonly #world: World;
   readonly #prng: Prng;
   readonly #cluster: CheckedCluster;
-  readonly stage: QueueStage;
+  readonly stage: QueueContext;
   /** The names of the topics, by topic id. */
   readonly #topics = new Map<string, string>();
   readonly #hasRetention: boolean;
@@ -88,8 +94,8 @@ export class QueueWorkload {
     this.#prng = prng;
     this.#cluster = cluster;
     this.stage = {
-      ...stageOf(world, brokers),
-      topics: prng.chance(0.25) ? [URGENT_JOBS, JOBS] : [JOBS],
+      ...createWorkloadContext(world, brokers),
+      topics: prng.chance(0.25) ? [URGENT_JOBS_TOPIC, JOBS_TOPIC] : [JOBS_TOPIC],
       rules: {
         attempts: prng.pick([1, 2, 3, 3, 5]),
         lockMs: prng.pick([400, 400, 1_000]),
@@ -109,11 +115,11 @@ export class QueueWorkload {
       },
     };
     cluster.watchBrokers((parts) => recordLeader(this.stage, parts));
-    this.faults = new Faults(cluster);
+    this.faults = new TargetedFaults(cluster);
   }
 
   untilHealthy(): Promise<void> {
-    return this.#until(() => this.#cluster.unhealthy());
+    return this.#until(() => this.#cluster.healthProblems());
   }
 
   async start(): Promise<void> {
@@ -128,19 +134,19 @@ export class QueueWorkload {
   }
 
   /** Waits until all jobs are finished, and runs the final checks. Rejects if one fails. */
-  async finish(): Promise<Evidence> {
+  async finish(): Promise<QueueEvidence> {
     const cluster = this.#cluster;
     this.stage.phase = 'ending';
     await this.#until(() => {
       if (this.#isProducing) return ['the producer still sends'];
-      const reasons = [...cluster.unhealthy(), ...cluster.unstable()];
+      const reasons = [...cluster.healthProblems(), ...cluster.unstablePartitions()];
       return reasons.length > 0 ? reasons : unfinishedJobs(this.#evidence());
     });
     await this.#asOperator('auditor', (client) => this.#readResults(client));
     const evidence = this.#evidence();
-    report([...checkSafety(evidence), ...checkEndings(evidence)]);
+    failOnAnomalies([...checkSafety(evidence), ...checkJobsFinished(evidence)]);
     this.#countCoverage(evidence);
-    const count = (wanted: Outcome): number =>
+    const count = (wanted: AcknowledgementOutcome): number =>
       evidence.acknowledgements.filter(({ outcome }) => outcome === wanted).length;
     const { tally } = this.#world;
     tally.acknowledged += count('confirmed');
@@ -167,7 +173,7 @@ export class QueueWorkload {
       });
       this.#topics.set(topicId, topic);
     }
-    await admin.createTopic({ topic: DEAD_LETTERS, partitions: 1, config });
+    await admin.createTopic({ topic: DEAD_LETTER_TOPIC, partitions: 1, config });
     const set = {
       'share.auto.offset.reset': this.#prng.pick(['earliest', 'by_duration:PT1H']),
       'share.isolation.level': 'read_committed',
@@ -177,13 +183,13 @@ export class QueueWorkload {
       'share.retry.backoff.ms': backoffMs,
       'share.retry.backoff.max.ms': backoffMs,
       'share.ordering': isOrdered ? 'key' : 'none',
-      'errors.deadletterqueue.topic.name': DEAD_LETTERS,
+      'errors.deadletterqueue.topic.name': DEAD_LETTER_TOPIC,
     };
-    await admin.queues.alter({ group: QUEUE, set });
+    await admin.queues.alter({ group: QUEUE_NAME, set });
     // Set the queue's start offsets now: retention spares unread jobs only once these exist.
     if (this.#hasRetention)
       await admin.queues.reset({
-        group: QUEUE,
+        group: QUEUE_NAME,
         topics: topics.map((topic) => ({ topic })),
         to: 'earliest',
         execute: true,
@@ -193,24 +199,26 @@ export class QueueWorkload {
   async #readResults({ admin }: Relevo): Promise<void> {
     const { acknowledgements, results } = this.stage.history;
     const read = async ({ job }: { readonly job: string }): Promise<void> => {
-      const { result } = await admin.queues.job(QUEUE, receiptOf(job));
+      const { result } = await admin.queues.job(QUEUE_NAME, parseJobName(job));
       results.set(job, result?.toString());
     };
     await Promise.all(acknowledgements.filter(({ result }) => result !== undefined).map(read));
   }
 
   /** After `finish`: resets the queue, and checks that its jobs come again. */
-  async replay(evidence: Evidence): Promise<void> {
+  async replay(evidence: QueueEvidence): Promise<void> {
     for (const name of this.clients.keys())
       await this.#world.process(name).kill({ unsynced: 'keep' });
     const fault = async (): Promise<void> => {
-      await this.faults.hurtBroker(this.#prng.pick(this.#cluster.ids));
+      await this.faults.injectBrokerFault(this.#prng.pick(this.#cluster.ids));
       await this.untilHealthy();
     };
     const found = new Promise<string[]>((resolve) =>
-      this.#boot('replayer', (actor) => replay(actor, evidence, fault).then(resolve)),
+      this.#boot('replayer', (actor) => replayQueue(actor, evidence, fault).then(resolve)),
     );
-    report(await this.#world.within('the jobs have come again after a reset', WITHIN_MS, found));
+    failOnAnomalies(
+      await this.#world.within('the jobs have come again after a reset', WITHIN_MS, found),
+    );
   }
 
   #boot(name: string, main: (actor: QueueActor) => Promise<void>): void {
@@ -221,12 +229,12 @@ export class QueueWorkload {
     return untilDone(this.stage, LOOK_MS, missing, () => checkSafety(this.#evidence()));
   }
 
-  #evidence(): Evidence {
+  #evidence(): QueueEvidence {
     const { history, rules } = this.stage;
     return { ...history, ...readQueueLogs(this.#cluster.logs(), this.#topics), rules };
   }
 
-  #countCoverage({ deadLetters, states }: Evidence): void {
+  #countCoverage({ deadLetters, states }: QueueEvidence): void {
     const { count, rules } = this.stage;
     const { recorder } = this.#cluster;
     const name = `${SHARE_STATE_TOPIC}-0`;
@@ -234,7 +242,7 @@ export class QueueWorkload {
     if (replica && storedLog(replica, name).length < recorder.logOf(replica, name).length)
       count('the state was compacted');
     if (this.stage.topics.length > 1) count('priorities');
-    if ((this.#cluster.leaderOf(`${JOBS}-0`)?.logStartOffset ?? 0) > 0)
+    if ((this.#cluster.leaderOf(`${JOBS_TOPIC}-0`)?.logStartOffset ?? 0) > 0)
       count('retention has deleted jobs');
     if (rules.isOrdered) count('order per key');
     if (states.some(({ stateEpoch = 0 }) => stateEpoch > 1)) count('the state was loaded again');
@@ -244,5 +252,7 @@ export class QueueWorkload {
   }
 }
 
-const checkSafety = (evidence: Evidence): string[] =>
-  [checkLocks, checkDeliveries, checkStates, checkAnswers].flatMap((check) => [...check(evidence)]);
+const checkSafety = (evidence: QueueEvidence): string[] =>
+  [checkLocks, checkDeliveries, checkShareStates, checkLeaderResponses].flatMap((check) => [
+    ...check(evidence),
+  ]);

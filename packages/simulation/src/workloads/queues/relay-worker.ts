@@ -9,11 +9,11 @@ import type { Channel } from '@relevo/base/ports';
 import { QueuesService, queueSubscription, workRequest } from '@relevo/rpc/gen/client/queues';
 import type { JobAcknowledgementAction, QueueJob } from '@relevo/rpc/gen/client/queues';
 import { pause } from '../stage.ts';
-import type { Decision, Outcome } from './queue-history.ts';
+import type { WorkerDecision, AcknowledgementOutcome } from './queue-history.ts';
 import { textOf } from './queue-logs.ts';
-import { JOBS, QUEUE, jobName } from './queue-stage.ts';
+import { JOBS_TOPIC, QUEUE_NAME, jobName } from './queue-stage.ts';
 import type { QueueActor } from './queue-stage.ts';
-import { outcomeOf, workOn } from './work.ts';
+import { outcomeOf, workOnJob } from './work.ts';
 
 const RECONNECT_MS = 200;
 
@@ -27,15 +27,15 @@ export async function workOnRelay(actor: QueueActor): Promise<void> {
 }
 
 function subscribe(actor: QueueActor, channel: Channel, onEnded: () => void): void {
-  const unanswered = new Map<number, (outcome: Outcome) => void>();
+  const unanswered = new Map<number, (outcome: AcknowledgementOutcome) => void>();
   let isOpen = true;
-  const send = (id: number, decision: Decision): Promise<Outcome> => {
+  const send = (id: number, decision: WorkerDecision): Promise<AcknowledgementOutcome> => {
     if (!isOpen) return Promise.resolve('refused');
     stream.send(workRequest({ acknowledgements: [{ id, action: actionOf(decision) }] }));
     return new Promise((resolve) => unanswered.set(id, resolve));
   };
   const work = async ({ id, partition, offset, value, attempt }: QueueJob): Promise<void> => {
-    await workOn(actor, {
+    await workOnJob(actor, {
       job: jobName(partition, offset),
       value: textOf(value),
       attempt,
@@ -61,7 +61,11 @@ function subscribe(actor: QueueActor, channel: Channel, onEnded: () => void): vo
       onEnded();
     },
   });
-  const subscription = queueSubscription({ group: QUEUE, topics: [JOBS], clientId: actor.name });
+  const subscription = queueSubscription({
+    group: QUEUE_NAME,
+    topics: [JOBS_TOPIC],
+    clientId: actor.name,
+  });
   stream.send(workRequest({ subscribe: subscription, credit: actor.prng.integer(1, 4) }));
 }
 
@@ -69,7 +73,7 @@ export function actionOf({
   action,
   delayMs,
   result,
-}: Decision): Exclude<JobAcknowledgementAction, { case: undefined }> {
+}: WorkerDecision): Exclude<JobAcknowledgementAction, { case: undefined }> {
   switch (action) {
     case 'accept':
       return {

@@ -3,13 +3,13 @@ import { RelevoError } from '@relevo/client';
 import { connectSdk, pause } from '../stage.ts';
 import { offsetOf, partitionOf } from './queue-history.ts';
 import type { QueueLogs } from './queue-history.ts';
-import { QUEUE, jobName, receiptOf } from './queue-stage.ts';
+import { QUEUE_NAME, jobName, parseJobName } from './queue-stage.ts';
 import type { QueueActor } from './queue-stage.ts';
 
 const RETRY_MS = 400;
 
 /** Resets the queue to a random job, consumes from there, and returns any anomalies. Stop all other workers first. */
-export async function replay(
+export async function replayQueue(
   actor: QueueActor,
   { jobs }: QueueLogs,
   afterReset: () => Promise<void>,
@@ -29,8 +29,8 @@ export async function replay(
   for (;;) {
     try {
       await client.admin.queues.reset({
-        group: QUEUE,
-        to: { offsets: [receiptOf(first)] },
+        group: QUEUE_NAME,
+        to: { offsets: [parseJobName(first)] },
         execute: true,
       });
       break;
@@ -43,7 +43,7 @@ export async function replay(
   await afterReset();
   const missing = new Set(wanted);
   const found: string[] = [];
-  for await (const job of client.queue({ group: QUEUE, topics: stage.topics, prefetch: 0 })) {
+  for await (const job of client.queue({ group: QUEUE_NAME, topics: stage.topics, prefetch: 0 })) {
     const name = jobName(job.partition, job.offset, job.topic);
     if (!wanted.has(name) || (missing.delete(name) && job.attempt > 1))
       found.push(

@@ -2,18 +2,19 @@
 import { RelevoError } from '@relevo/client';
 import type { Job, Queue } from '@relevo/client';
 import { connectSdk, pause } from '../stage.ts';
-import type { Decision, Outcome, Received } from './queue-history.ts';
-import { QUEUE, jobName } from './queue-stage.ts';
+import type { WorkerDecision, AcknowledgementOutcome, ReceivedJob } from './queue-history.ts';
+import { QUEUE_NAME, jobName } from './queue-stage.ts';
 import type { QueueActor } from './queue-stage.ts';
-import { decide, noteSent, outcomeOf, workOn } from './work.ts';
+import { drawDecision, recordAcknowledgement, outcomeOf, workOnJob } from './work.ts';
 
 export async function workInLoop(actor: QueueActor): Promise<void> {
   for await (const queue of workers(actor)) {
     for await (const job of queue) {
-      workOn(actor, {
-        ...receivedOf(job),
+      workOnJob(actor, {
+        ...receivedJobOf(job),
         can: ['renew', 'details'],
-        send: (decision) => call(actor, job, decision).then(() => 'confirmed', outcomeOfError),
+        send: (decision) =>
+          applyDecision(actor, job, decision).then(() => 'confirmed', outcomeOfError),
       }).catch((error: unknown) => actor.stage.world.fail(error));
     }
   }
@@ -21,16 +22,16 @@ export async function workInLoop(actor: QueueActor): Promise<void> {
 
 export async function workWithHandler(actor: QueueActor): Promise<void> {
   const { stage, prng } = actor;
-  const accepts = new Map<Job, (outcome: Outcome) => void>();
+  const accepts = new Map<Job, (outcome: AcknowledgementOutcome) => void>();
   const failure = new Error('the handler has failed');
   const handler = async (job: Job): Promise<void> => {
-    const received = receivedOf(job);
+    const received = receivedJobOf(job);
     stage.history.received.push(received);
     const isSlow = stage.phase !== 'ending' && prng.chance(0.1);
     await pause(actor, isSlow ? 1.5 * stage.rules.lockMs : prng.pick([0, 10]));
-    const decision = decide(actor, { ...received, can: [] });
+    const decision = drawDecision(actor, { ...received, can: [] });
     if (decision.action !== 'accept') throw failure;
-    accepts.set(job, noteSent(actor, received.job, decision));
+    accepts.set(job, recordAcknowledgement(actor, received.job, decision));
   };
   for await (const queue of workers(actor)) {
     await queue.run(handler, {
@@ -49,7 +50,7 @@ async function* workers(actor: QueueActor): AsyncGenerator<Queue> {
   const client = await connectSdk(actor);
   for (;;) {
     const queue = client.queue({
-      group: QUEUE,
+      group: QUEUE_NAME,
       topics: stage.topics,
       prioritized: stage.topics.length > 1,
       concurrency: prng.integer(1, 4),
@@ -65,16 +66,16 @@ async function* workers(actor: QueueActor): AsyncGenerator<Queue> {
   }
 }
 
-export const receivedOf = ({ topic, partition, offset, value, attempt }: Job): Received => ({
+export const receivedJobOf = ({ topic, partition, offset, value, attempt }: Job): ReceivedJob => ({
   job: jobName(partition, offset, topic),
   value: String(value),
   attempt,
 });
 
-export function call(
+export function applyDecision(
   { prng }: QueueActor,
   job: Job,
-  { action, delayMs, result }: Decision,
+  { action, delayMs, result }: WorkerDecision,
 ): Promise<void> {
   if (action === 'accept') return job.accept(result);
   if (action === 'reject') return job.reject('it cannot be done');
@@ -83,7 +84,7 @@ export function call(
   return job.release(delayMs === undefined ? { error: 'it has failed' } : { delayMs });
 }
 
-export function outcomeOfError(error: unknown): Outcome {
+export function outcomeOfError(error: unknown): AcknowledgementOutcome {
   if (!(error instanceof RelevoError)) throw error;
   const outcome = outcomeOf(error.code);
   if (error.outcomeUnknown !== (outcome === 'unknown')) throw error;

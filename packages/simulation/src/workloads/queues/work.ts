@@ -1,10 +1,16 @@
 /** The random behaviour of simulated queue workers, including mistakes such as forgetting a job. */
 import { pause } from '../stage.ts';
-import type { Acknowledgement, Action, Decision, Outcome, Received } from './queue-history.ts';
+import type {
+  Acknowledgement,
+  AcknowledgementAction,
+  WorkerDecision,
+  AcknowledgementOutcome,
+  ReceivedJob,
+} from './queue-history.ts';
 import type { QueueActor } from './queue-stage.ts';
 
 /** Maps the error codes that an acknowledgement may get to its outcome. Any other code fails the run. */
-const OUTCOMES: Readonly<Record<string, Outcome>> = {
+const OUTCOMES: Readonly<Record<string, AcknowledgementOutcome>> = {
   NONE: 'confirmed',
   REQUEST_TIMED_OUT: 'unknown',
   INVALID_RECORD_STATE: 'refused',
@@ -14,29 +20,29 @@ const OUTCOMES: Readonly<Record<string, Outcome>> = {
   SHARE_SESSION_NOT_FOUND: 'refused',
 };
 
-export function outcomeOf(code: string): Outcome {
+export function outcomeOf(code: string): AcknowledgementOutcome {
   const outcome = OUTCOMES[code];
   if (outcome === undefined) throw new Error(`an acknowledgement was answered with ${code}`);
   return outcome;
 }
 
 /** No worker accepts a job whose value starts with this, so it uses up its attempts. */
-export const POISON = 'poison';
+export const POISON_PREFIX = 'poison';
 
-export interface HeldJob extends Received {
+export interface HeldJob extends ReceivedJob {
   /**
    * The optional features of the worker's protocol. `details` is releasing with a delay and
    * accepting with a result.
    */
   readonly can: readonly ('renew' | 'giveBack' | 'details')[];
-  readonly send: (decision: Decision) => Promise<Outcome>;
+  readonly send: (decision: WorkerDecision) => Promise<AcknowledgementOutcome>;
 }
 
-export async function workOn(actor: QueueActor, held: HeldJob): Promise<void> {
+export async function workOnJob(actor: QueueActor, held: HeldJob): Promise<void> {
   const { prng, stage } = actor;
   const { lockMs } = stage.rules;
-  const send = async (decision: Decision): Promise<void> => {
-    const answered = noteSent(actor, held.job, decision);
+  const send = async (decision: WorkerDecision): Promise<void> => {
+    const answered = recordAcknowledgement(actor, held.job, decision);
     answered(await held.send(decision));
   };
   const sometimes = (what: string, chance: number): boolean => {
@@ -52,19 +58,19 @@ export async function workOn(actor: QueueActor, held: HeldJob): Promise<void> {
     await pause(actor, 0.6 * lockMs);
   } else if (sometimes('is late', 0.08)) await pause(actor, prng.between(0.9, 1.3) * lockMs);
   else await pause(actor, prng.pick([0, 0, 10, 50]));
-  await send(decide(actor, held));
-  if (sometimes('acknowledges twice', 0.15)) await send(decide(actor, held));
+  await send(drawDecision(actor, held));
+  if (sometimes('acknowledges twice', 0.15)) await send(drawDecision(actor, held));
 }
 
-export function decide(
+export function drawDecision(
   { prng, stage }: QueueActor,
   { value, can }: Pick<HeldJob, 'value' | 'can'>,
-): Decision {
+): WorkerDecision {
   const isEnding = stage.phase === 'ending';
-  let action: Action = 'accept';
-  if (value.startsWith(POISON)) action = 'release';
+  let action: AcknowledgementAction = 'accept';
+  if (value.startsWith(POISON_PREFIX)) action = 'release';
   else if (!isEnding && prng.chance(0.3))
-    action = prng.pick<Action>([
+    action = prng.pick<AcknowledgementAction>([
       'release',
       'reject',
       can.includes('giveBack') ? 'giveBack' : 'release',
@@ -77,11 +83,11 @@ export function decide(
 }
 
 /** Adds an acknowledgement to the history. Its outcome is unknown until the returned function is called. */
-export function noteSent(
+export function recordAcknowledgement(
   { stage, name }: QueueActor,
   job: string,
-  decision: Decision,
-): (outcome: Outcome) => void {
+  decision: WorkerDecision,
+): (outcome: AcknowledgementOutcome) => void {
   const { world, history } = stage;
   const sent: Acknowledgement = {
     ...decision,

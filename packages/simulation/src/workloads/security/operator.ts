@@ -5,26 +5,26 @@ import { RelevoError } from '@relevo/client';
 import type { SecurityAdmin } from '@relevo/client';
 import { SecurityService } from '@relevo/rpc/gen/client/security';
 import { ROLE, TASKS } from '../../checkers/revocations.ts';
-import type { Fact, Revocations, Task } from '../../checkers/revocations.ts';
-import { report } from '../../cluster/run.ts';
-import { ADMIN_PASSWORD, WITHIN_MS } from '../../cluster/simulated-cluster.ts';
+import type { AccessRule, RevocationChecker, Task } from '../../checkers/revocations.ts';
+import { failOnAnomalies } from '../../cluster/run.ts';
+import { ADMIN_PASSWORD, LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import type { Prng } from '../../world/prng.ts';
-import type { Rig } from '../rig.ts';
-import { GUARDED, logIn } from './secure-listeners.ts';
+import type { ClusterFixture } from '../rig.ts';
+import { GUARDED_RESOURCE, logIn } from './secure-listeners.ts';
 
 /** The timeout of admin calls is longer than all faults, so that each call's outcome is known. */
-const CALL = { timeoutMs: 2 * WITHIN_MS };
+const CALL = { timeoutMs: 2 * LIVENESS_TIMEOUT_MS };
 
-export class Operator {
+export class SecurityOperator {
   /** By user: the last password that was set. */
   readonly passwords: Map<string, string> = new Map();
-  readonly #rig: Rig;
-  readonly #model: Revocations;
+  readonly #rig: ClusterFixture;
+  readonly #model: RevocationChecker;
   /** Functions that each resend an earlier request, as if it had been delayed until now. */
   readonly #copies: (() => Promise<unknown>)[] = [];
   #admin: SecurityAdmin | undefined;
 
-  constructor(rig: Rig, model: Revocations) {
+  constructor(rig: ClusterFixture, model: RevocationChecker) {
     this.#rig = rig;
     this.#model = model;
   }
@@ -37,7 +37,7 @@ export class Operator {
 
   /** Gives the user a password and all permissions, either directly or through a role. */
   async grantAll(user: string, prng: Prng): Promise<void> {
-    const has = (fact: Fact): boolean => this.#model.facts.has(fact);
+    const has = (fact: AccessRule): boolean => this.#model.facts.has(fact);
     if (!has(`${user} password ${this.passwords.get(user)}`)) await this.#setPassword(user);
     const name = prng.pick([user, ROLE]);
     if (name === ROLE && !has(`${user} member`)) await this.#setMember(user, true);
@@ -88,10 +88,10 @@ export class Operator {
     tasks: readonly Task[],
     isSet: boolean,
   ): Promise<void> {
-    const facts = tasks.map((task): Fact => `${name} ${rule} ${task}`);
+    const facts = tasks.map((task): AccessRule => `${name} ${rule} ${task}`);
     const grant = {
       [name === ROLE ? 'role' : 'user']: name,
-      ...Object.fromEntries(tasks.map((task) => [task, GUARDED])),
+      ...Object.fromEntries(tasks.map((task) => [task, GUARDED_RESOURCE])),
       ...CALL,
     };
     return this.#change(this.#with(facts, isSet), (admin) =>
@@ -99,16 +99,16 @@ export class Operator {
     );
   }
 
-  #with(facts: readonly Fact[], isSet: boolean): Fact[] {
+  #with(facts: readonly AccessRule[], isSet: boolean): AccessRule[] {
     return [...this.#model.facts, ...facts].filter((fact) => isSet || !facts.includes(fact));
   }
 
-  #without(pattern: RegExp): Fact[] {
+  #without(pattern: RegExp): AccessRule[] {
     return [...this.#model.facts].filter((fact) => !pattern.test(fact));
   }
 
   async #change(
-    facts: readonly Fact[],
+    facts: readonly AccessRule[],
     send: (admin: SecurityAdmin) => Promise<unknown>,
   ): Promise<void> {
     const { world, cluster } = this.#rig;
@@ -121,7 +121,7 @@ export class Operator {
     for (;;) {
       try {
         await send(defined(this.#admin, 'the operator is connected'));
-        return report(this.#model.answered(cluster.image));
+        return failOnAnomalies(this.#model.answered(cluster.image));
       } catch (error) {
         // Retry only after a timeout in which nothing was sent, as when there is no controller.
         if (!(error instanceof RelevoError) || error.code !== 'TIMED_OUT' || error.outcomeUnknown)

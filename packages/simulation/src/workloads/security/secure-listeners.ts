@@ -3,7 +3,7 @@ import { assert } from '@relevo/base/assert';
 import type { Channel, Ports } from '@relevo/base/ports';
 import { Relevo } from '@relevo/client';
 import type { SaslOptions } from '@relevo/client';
-import { loginWith } from '@relevo/client/internal';
+import { createLogin } from '@relevo/client/internal';
 import { addressOf, hostOf } from '../../cluster/simulated-cluster.ts';
 import { simulatedCodecs } from '../../world/simulated-codecs.ts';
 import { SimulatedTransport } from '../../world/simulated-transport.ts';
@@ -11,7 +11,7 @@ import { KAFKA_SETTINGS } from '../kafka/kafka-clients.ts';
 
 export const STALE_MS = 1_000;
 /** The name of the topic and of the queue to which the security workload grants and revokes access. */
-export const GUARDED = 'guarded';
+export const GUARDED_RESOURCE = 'guarded';
 
 const grpcAddressOf = (id: number): string => `${hostOf(id)}:9095`;
 export const kafkaAddressOf = (id: number): string => `${hostOf(id)}:9094`;
@@ -35,7 +35,7 @@ export function logIn(
   const { transport } = ports;
   assert(transport instanceof SimulatedTransport, 'the client is simulated');
   const dial = (address: string): Channel => {
-    const channel = transport.dial(address, undefined, loginWith(sasl, ports));
+    const channel = transport.dial(address, undefined, createLogin(sasl, ports));
     onChannel?.(channel);
     return channel;
   };

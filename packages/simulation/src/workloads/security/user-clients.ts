@@ -10,19 +10,19 @@ import {
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import type { Account, Task } from '../../checkers/revocations.ts';
 import { KafkaClient } from '../kafka/kafka-client.ts';
-import { KafkaFetches } from '../kafka/kafka-fetches.ts';
+import { KafkaFetcher } from '../kafka/kafka-fetches.ts';
 import { KafkaDisconnected, KafkaLink } from '../kafka/kafka-link.ts';
 import { pause } from '../stage.ts';
 import type { Actor } from '../stage.ts';
-import { GUARDED as topic, kafkaAddressOf, logIn } from './secure-listeners.ts';
+import { GUARDED_RESOURCE as topic, kafkaAddressOf, logIn } from './secure-listeners.ts';
 
 const PAUSE_MS = 100;
 const REQUEST_TIMEOUT_MS = 3_000;
 
-export type Way = 'login' | `${'SDK' | 'Kafka'} ${'producer' | 'consumer'}` | 'worker';
+export type AccessKind = 'login' | `${'SDK' | 'Kafka'} ${'producer' | 'consumer'}` | 'worker';
 
 /** The permissions that each kind of client needs in order to be served. */
-export const WAYS: Readonly<Record<Way, readonly Task[]>> = {
+export const PERMISSIONS_BY_ACCESS: Readonly<Record<AccessKind, readonly Task[]>> = {
   login: [],
   'SDK producer': ['produce'],
   'SDK consumer': ['consume'],
@@ -35,7 +35,7 @@ export interface User extends Actor {
   readonly account: Account;
   /** Returns the version of the access rules now in effect. Each record carries it as its value. */
   readonly stamp: () => number;
-  readonly onServed: (way: Way, stamp: number) => void;
+  readonly onServed: (way: AccessKind, stamp: number) => void;
 }
 
 /** Keeps producing, consuming and logging in as the user, until the simulated process is killed. */
@@ -91,7 +91,7 @@ function produceOverKafka(user: User): Promise<void> {
 
 function consumeOverKafka(user: User): Promise<void> {
   const client = kafkaClientOf(user);
-  const fetches = new KafkaFetches(client, { topic, maxWaitMs: 1_000 });
+  const fetches = new KafkaFetcher(client, { topic, maxWaitMs: 1_000 });
   const positions = new Map([[0, { offset: 0, epoch: -1 }]]);
   return atLeader(user, client, async (node) => {
     // Fetch without a pause, so that a fetch is always waiting when a permission is revoked.

@@ -1,19 +1,19 @@
 /** Applies the checks of `check-logs.ts` to the leaders and replicas of a cluster. */
 import { storedLog } from '../../checkers/log-recorder.ts';
-import type { Logs } from '../../checkers/logged.ts';
+import type { PartitionLogs } from '../../checkers/logged.ts';
 import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
 import { checkLeader, checkReplica } from './check-logs.ts';
-import { COMPACTED, isChecked } from './stage.ts';
+import { COMPACTED_INPUT_TOPIC, isCheckedPartition } from './stage.ts';
 
 /** The tolerance in comparisons of expiry times, because a broker's clock runs slightly fast or slow. */
 const DRIFT_MS = 5;
 
 export const isCompacted = (partition: string): boolean =>
-  partition.startsWith(COMPACTED) || partition.startsWith('__');
+  partition.startsWith(COMPACTED_INPUT_TOPIC) || partition.startsWith('__');
 
 export function* checkLeaders(cluster: CheckedCluster, nowMs: number): Generator<string> {
   const expiredMs = nowMs - cluster.config(0)['producer.id.expiration.ms'] + DRIFT_MS;
-  for (const name of cluster.recorder.partitions.filter(isChecked)) {
+  for (const name of cluster.recorder.partitions.filter(isCheckedPartition)) {
     const leader = cluster.leaderOf(name);
     if (leader === undefined) continue;
     const producers = leader.partitions.producers(leader.at);
@@ -29,7 +29,7 @@ export function* checkLeaders(cluster: CheckedCluster, nowMs: number): Generator
 /** Compares each undamaged replica with the written batches. Calls `count` if compaction has removed some. */
 export function* checkReplicas(
   cluster: CheckedCluster,
-  logs: Logs,
+  logs: PartitionLogs,
   count: (what: string) => void,
 ): Generator<string> {
   for (const replica of cluster.replicas()) {

@@ -6,20 +6,20 @@
  *
  * The order of two records alone is no dependency: open transactions interleave their records, as in Kafka.
  */
-import type { Span } from '../../checkers/logged.ts';
-import type { Attempt } from './transaction-history.ts';
+import type { TransactionSpan } from '../../checkers/logged.ts';
+import type { TransactionAttempt } from './transaction-history.ts';
 
-type Spans = ReadonlyMap<string, Span>;
-type Graph = ReadonlyMap<Attempt, readonly Attempt[]>;
+type Spans = ReadonlyMap<string, TransactionSpan>;
+type Graph = ReadonlyMap<TransactionAttempt, readonly TransactionAttempt[]>;
 
 /** Finds dependency cycles. `committed` is in start order, and `writers` maps each value to its transaction. */
-export function* checkCycles(
-  committed: ReadonlyMap<Attempt, Spans>,
-  writers: ReadonlyMap<string, Attempt>,
+export function* checkDependencyCycles(
+  committed: ReadonlyMap<TransactionAttempt, Spans>,
+  writers: ReadonlyMap<string, TransactionAttempt>,
 ): Generator<string> {
   const all = [...committed];
-  const byWrites = new Map<Attempt, Attempt[]>();
-  const byBoth = new Map<Attempt, Attempt[]>();
+  const byWrites = new Map<TransactionAttempt, TransactionAttempt[]>();
+  const byBoth = new Map<TransactionAttempt, TransactionAttempt[]>();
   for (const [index, [attempt, spans]] of all.entries()) {
     const earlier = all
       .filter(
@@ -47,9 +47,12 @@ function endsBefore(one: Spans, other: Spans): boolean {
   return false;
 }
 
-function findCycle(graph: Graph): Attempt[] | undefined {
-  const done = new Set<Attempt>();
-  const search = (nodes: Iterable<Attempt>, path: readonly Attempt[]): Attempt[] | undefined => {
+function findCycle(graph: Graph): TransactionAttempt[] | undefined {
+  const done = new Set<TransactionAttempt>();
+  const search = (
+    nodes: Iterable<TransactionAttempt>,
+    path: readonly TransactionAttempt[],
+  ): TransactionAttempt[] | undefined => {
     for (const node of nodes) {
       if (done.has(node)) continue;
       if (path.includes(node)) return [...path.slice(path.indexOf(node)), node];

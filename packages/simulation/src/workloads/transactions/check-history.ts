@@ -1,12 +1,26 @@
 /** Compares the clients' transactions and reads with the logs, and describes each anomaly in one line. */
-import { checkCycles } from './check-cycles.ts';
-import { committedRecords, latestByKey, recordsOf, spansOf } from '../../checkers/logged.ts';
-import type { LoggedBatch, LoggedRecord, Logs, Span } from '../../checkers/logged.ts';
-import type { Attempt, Read, TransactionHistory } from './transaction-history.ts';
+import { checkDependencyCycles } from './check-cycles.ts';
+import {
+  committedRecords,
+  latestByKey,
+  recordsOf,
+  transactionSpansOf,
+} from '../../checkers/logged.ts';
+import type {
+  LoggedBatch,
+  LoggedRecord,
+  PartitionLogs,
+  TransactionSpan,
+} from '../../checkers/logged.ts';
+import type {
+  TransactionAttempt,
+  CommittedRead,
+  TransactionHistory,
+} from './transaction-history.ts';
 
 /** A record in a log, with the batches and the marker of its transaction. */
 interface Place extends LoggedRecord {
-  readonly span: Span;
+  readonly span: TransactionSpan;
 }
 
 type Places = ReadonlyMap<string, readonly Place[]>;
@@ -14,13 +28,15 @@ type Places = ReadonlyMap<string, readonly Place[]>;
 /** Checks the clients' transactions and reads against `logs`, the partitions that all readers read. */
 export function* checkHistory(
   history: TransactionHistory,
-  logs: Logs,
+  logs: PartitionLogs,
   isCompacted: (partition: string) => boolean,
 ): Generator<string> {
   const places: Places = new Map(
     Array.from(logs, ([partition, log]) => [
       partition,
-      spansOf(log).flatMap((span) => recordsOf(span).map((record) => ({ ...record, span }))),
+      transactionSpansOf(log).flatMap((span) =>
+        recordsOf(span).map((record) => ({ ...record, span })),
+      ),
     ]),
   );
   const writers = new Map(
@@ -28,7 +44,7 @@ export function* checkHistory(
       attempt.writes.map(({ value }) => [value, attempt] as const),
     ),
   );
-  const committed = new Map<Attempt, ReadonlyMap<string, Span>>();
+  const committed = new Map<TransactionAttempt, ReadonlyMap<string, TransactionSpan>>();
   for (const attempt of history.attempts) {
     const spans = yield* checkAttempt(attempt, places);
     if (spans.size > 0) committed.set(attempt, spans);
@@ -42,19 +58,19 @@ export function* checkHistory(
       yield* checkProgress(`${reader} in ${partition}`, own, log, isCompacted(partition));
     }
   }
-  yield* checkCycles(committed, writers);
+  yield* checkDependencyCycles(committed, writers);
 }
 
-const mayCommit = ({ outcome, commitAskedMs }: Attempt): boolean =>
+const mayCommit = ({ outcome, commitAskedMs }: TransactionAttempt): boolean =>
   outcome !== 'aborted' && commitAskedMs !== undefined;
 
 /** Checks one transaction against the logs, and returns its committed batches by partition. */
 function* checkAttempt(
-  attempt: Attempt,
+  attempt: TransactionAttempt,
   places: Places,
-): Generator<string, ReadonlyMap<string, Span>> {
+): Generator<string, ReadonlyMap<string, TransactionSpan>> {
   const { name, writes, outcome, isZombie = false } = attempt;
-  const spans = new Map<string, Span>();
+  const spans = new Map<string, TransactionSpan>();
   const missing: string[] = [];
   for (const { partition, value, offset } of writes) {
     const [place, again] = places.get(partition)?.filter((each) => each.value === value) ?? [];
@@ -85,9 +101,9 @@ function* checkAttempt(
 
 function* checkRead(
   reader: string,
-  read: Read,
+  read: CommittedRead,
   places: Places,
-  writer: Attempt | undefined,
+  writer: TransactionAttempt | undefined,
 ): Generator<string> {
   const { partition, offset, value, atMs } = read;
   const what = `${reader} got ${value} from ${partition}@${offset} at ${atMs} ms`;
@@ -107,7 +123,7 @@ function* checkRead(
 
 function* checkProgress(
   who: string,
-  reads: readonly Read[],
+  reads: readonly CommittedRead[],
   log: readonly LoggedBatch[],
   isCompacted: boolean,
 ): Generator<string> {

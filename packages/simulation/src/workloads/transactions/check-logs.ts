@@ -1,9 +1,15 @@
 /** Checks the transactions in the data partitions against the coordinators' logs, and lists the violations. */
-import { committedRecords, latestByKey, spansOf } from '../../checkers/logged.ts';
-import type { Batch, CoordinatorState, LoggedBatch, Logs, Times } from '../../checkers/logged.ts';
-import { Sequences } from '../../checkers/sequences.ts';
+import { committedRecords, latestByKey, transactionSpansOf } from '../../checkers/logged.ts';
+import type {
+  Batch,
+  CoordinatorState,
+  LoggedBatch,
+  PartitionLogs,
+  BatchTimes,
+} from '../../checkers/logged.ts';
+import { SequenceChecker } from '../../checkers/sequences.ts';
 
-type LoggedState = CoordinatorState & Times;
+type LoggedState = CoordinatorState & BatchTimes;
 
 /** The valid next states while no transaction is open. One record can both open a transaction and abort it. */
 const IDLE = ['Empty', 'Ongoing', 'PrepareAbort', 'CompleteAbort', 'Dead'];
@@ -20,7 +26,10 @@ const NEXT: Readonly<Record<string, readonly string[]>> = {
 const PREPARED = { commit: 'PrepareCommit', abort: 'PrepareAbort' } as const;
 
 /** Runs all checks of the logs. `deadlineOf` maps a transaction's start time to the time by which it must end. */
-export function* checkLogs(logs: Logs, deadlineOf: (beganMs: number) => number): Generator<string> {
+export function* checkLogs(
+  logs: PartitionLogs,
+  deadlineOf: (beganMs: number) => number,
+): Generator<string> {
   const states = [...logs.values()]
     .flat()
     .flatMap(({ states: changes, writtenMs, replicatedMs }) =>
@@ -36,7 +45,7 @@ export function* checkLogs(logs: Logs, deadlineOf: (beganMs: number) => number):
 }
 
 function* checkSequences(partition: string, log: readonly LoggedBatch[]): Generator<string> {
-  const sequences = new Sequences();
+  const sequences = new SequenceChecker();
   let end = 0;
   for (const batch of log) {
     const { offset, nextOffset } = batch;
@@ -116,7 +125,7 @@ function* checkSpans(
   log: readonly LoggedBatch[],
   states: readonly LoggedState[],
 ): Generator<string> {
-  for (const { batches, end } of spansOf(log)) {
+  for (const { batches, end } of transactionSpansOf(log)) {
     const [first] = batches;
     const what = `the transaction from ${partition}@${first.offset} on`;
     if (batches.some(({ producerEpoch }) => producerEpoch !== first.producerEpoch))
@@ -152,7 +161,7 @@ export function* checkReplica(
   }
   const markersOf = (batches: readonly Batch[]): Map<number, number | undefined> =>
     new Map(
-      spansOf(batches).flatMap((span) =>
+      transactionSpansOf(batches).flatMap((span) =>
         span.batches.map(({ offset }) => [offset, span.end?.offset] as const),
       ),
     );
@@ -183,7 +192,9 @@ export function* checkLeader(
   expiredMs: number,
 ): Generator<string> {
   const { name, highWatermark, lastStableOffset, producerIds } = leader;
-  const open = spansOf(own).filter(({ end }) => (end?.offset ?? Infinity) >= highWatermark);
+  const open = transactionSpansOf(own).filter(
+    ({ end }) => (end?.offset ?? Infinity) >= highWatermark,
+  );
   const limit = Math.min(highWatermark, open[0]?.batches[0].offset ?? Infinity);
   if (lastStableOffset > limit)
     yield `T2: the last stable offset of ${name} is ${lastStableOffset}, above ${limit}`;

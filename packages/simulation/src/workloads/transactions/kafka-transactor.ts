@@ -11,16 +11,16 @@ import { partitionName, producerEpoch, producerId } from '@relevo/base/ids';
 import { BatchBuilder, NO_HEADERS } from '@relevo/record/batch-builder';
 import { TransactionCalls, versionLimits } from '../kafka/transaction-calls.ts';
 import type {
-  Answer,
-  Claim,
+  TransactionCallResult,
+  TransactionalIdentity,
   GroupOffsets,
-  Identity,
+  ProducerIdAndEpoch,
   TopicPartition,
 } from '../kafka/transaction-calls.ts';
 import { connectKafka, pause } from '../stage.ts';
 import { PARTITIONS, TRANSACTION_TIMEOUT_MS } from './stage.ts';
-import type { Actor, NewRecord, Transactor, Write } from './stage.ts';
-import type { Outcome } from './transaction-history.ts';
+import type { TransactionActor, NewRecord, Transactor, WriteRecords } from './stage.ts';
+import type { TransactionOutcome } from './transaction-history.ts';
 
 const COPY_CHANCE = 0.3;
 const COPY_DELAY_MS = 10;
@@ -37,23 +37,23 @@ const EXPECTED: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
 ]);
 
 export class KafkaTransactor implements Transactor {
-  readonly #actor: Actor;
+  readonly #actor: TransactionActor;
   readonly #version: 1 | 2;
   readonly #calls: TransactionCalls;
   /** A second client with its own connections, so that its requests can overtake those of the first. */
   readonly #otherCalls: TransactionCalls;
   readonly #sequences = new Map<string, number>();
-  readonly #added = new Map<string, Promise<Answer>>();
+  readonly #added = new Map<string, Promise<TransactionCallResult>>();
   /** The requests in flight. With `transaction.version` 1, they must all finish before the next transaction. */
   #underWay: Promise<unknown>[] = [];
   /** Sends a copy of the last EndTxn. */
   #endAgain: (() => Promise<unknown>) | undefined;
-  #claim: Claim;
+  #claim: TransactionalIdentity;
   #needsEpoch = true;
   #endsSent = 0;
   isFenced = false;
 
-  constructor(actor: Actor, version: 1 | 2) {
+  constructor(actor: TransactionActor, version: 1 | 2) {
     this.#actor = actor;
     this.#version = version;
     const connect = (): TransactionCalls =>
@@ -63,7 +63,7 @@ export class KafkaTransactor implements Transactor {
     this.#claim = { transactionalId: actor.name, producerId: -1, producerEpoch: -1 };
   }
 
-  async run(work: (write: Write) => Promise<boolean>): Promise<Outcome> {
+  async run(work: (write: WriteRecords) => Promise<boolean>): Promise<TransactionOutcome> {
     await this.prepare();
     if (this.isFenced) return 'aborted';
     const commits = await work((at, records) => this.#track(this.#write(at, records)));
@@ -80,7 +80,7 @@ export class KafkaTransactor implements Transactor {
     if (this.#version === 1) await Promise.all(underWay);
     this.#added.clear();
     if (!this.#needsEpoch) return;
-    const timeoutMs = this.#actor.stage.world.overDistance(TRANSACTION_TIMEOUT_MS);
+    const timeoutMs = this.#actor.stage.world.withDistanceAllowance(TRANSACTION_TIMEOUT_MS);
     const answer = await this.#calls.init(this.#claim, timeoutMs);
     if (this.#succeeds('InitProducerId', answer)) this.#become(answer.response);
     else this.isFenced = true;
@@ -134,7 +134,7 @@ export class KafkaTransactor implements Transactor {
     return records.map((_, index) => baseOffset + index);
   }
 
-  async #end(commits: boolean): Promise<Outcome> {
+  async #end(commits: boolean): Promise<TransactionOutcome> {
     const claim = this.#claim;
     this.#endsSent++;
     const answer = await this.#otherCalls.end(claim, commits);
@@ -162,7 +162,7 @@ export class KafkaTransactor implements Transactor {
     return request;
   }
 
-  #succeeds(api: string, { error, wasRepeated }: Answer): boolean {
+  #succeeds(api: string, { error, wasRepeated }: TransactionCallResult): boolean {
     if (this.#version === 1 && (wasRepeated || error !== undefined)) this.#needsEpoch = true;
     if (error === undefined) return true;
     const what = `version ${this.#version}, ${api}: ${error}`;
@@ -172,7 +172,7 @@ export class KafkaTransactor implements Transactor {
     return false;
   }
 
-  #become(next: Identity): void {
+  #become(next: ProducerIdAndEpoch): void {
     this.#claim = {
       ...this.#claim,
       producerId: next.producerId,

@@ -3,7 +3,7 @@
  * begun there. With `transaction.version` 2, that marker must not end the new transaction. Random
  * faults produce this race too rarely.
  */
-import type { Appended } from '../../checkers/log-recorder.ts';
+import type { AppendedBatches } from '../../checkers/log-recorder.ts';
 import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
 import type { World } from '../../world/world.ts';
 
@@ -13,7 +13,7 @@ const TIMEOUT_MS = 1_000;
 export function copyMarkers(world: World, cluster: CheckedCluster): void {
   const prng = world.prng.split('late markers');
   const versions = new Map<number, number>();
-  const markers = new Map<string, Appended>();
+  const markers = new Map<string, AppendedBatches>();
   cluster.recorder.listeners.add((batch) => {
     for (const { producerId, version } of batch.states) versions.set(producerId, version);
     const key = `${batch.partition} ${batch.producerId}`;

@@ -3,10 +3,10 @@ import type { KafkaClient } from '../kafka/kafka-client.ts';
 import type { KafkaRecord } from '../kafka/kafka-fetches.ts';
 import { KafkaGroup } from '../kafka/kafka-group.ts';
 import { KafkaTransactor } from './kafka-transactor.ts';
-import { PartitionReader, readOf } from './readers.ts';
+import { PartitionReader, committedReadOf } from './readers.ts';
 import { SESSION_TIMEOUT_MS, connectKafka, connectSdk, pause } from '../stage.ts';
-import { GROUP, INPUT, OUTPUT, TRANSACTION_TIMEOUT_MS } from './stage.ts';
-import type { Actor, ClientKind } from './stage.ts';
+import { GROUP, INPUT_TOPIC, OUTPUT_TOPIC, TRANSACTION_TIMEOUT_MS } from './stage.ts';
+import type { TransactionActor, ClientKind } from './stage.ts';
 
 const POLL_MS = 300;
 const BACKOFF_MS = 100;
@@ -14,24 +14,24 @@ const BACKOFF_MS = 100;
 const STABLE_OFFSETS = new Map([[9, [7, Infinity] as const]]);
 
 /** Runs a transactional read-process-write loop until its process is killed. */
-export const runProcessor = (actor: Actor, kind: ClientKind): Promise<void> =>
+export const runProcessor = (actor: TransactionActor, kind: ClientKind): Promise<void> =>
   kind === 'sdk' ? processWithSdk(actor) : new KafkaProcessor(actor, kind).run();
 
-async function processWithSdk(actor: Actor): Promise<void> {
+async function processWithSdk(actor: TransactionActor): Promise<void> {
   const { stage, prng } = actor;
   const client = await connectSdk(actor);
   const processor = client.processor({
     ...stage.world.drawRack(),
     group: GROUP,
-    topics: [INPUT],
+    topics: [INPUT_TOPIC],
     by: prng.pick(['partition', 'key'] as const),
     commitIntervalMs: prng.pick([100, POLL_MS]),
-    transactionTimeoutMs: actor.stage.world.overDistance(TRANSACTION_TIMEOUT_MS),
+    transactionTimeoutMs: actor.stage.world.withDistanceAllowance(TRANSACTION_TIMEOUT_MS),
     handler: async (record, { send }) => {
       const { partition, key, value } = record;
-      stage.history.inputs.push(readOf(actor, INPUT, record));
+      stage.history.inputs.push(committedReadOf(actor, INPUT_TOPIC, record));
       await pause(actor, prng.exponential(5));
-      send({ topic: OUTPUT, partition, key, value });
+      send({ topic: OUTPUT_TOPIC, partition, key, value });
     },
   });
   await processor.run();
@@ -40,20 +40,20 @@ async function processWithSdk(actor: Actor): Promise<void> {
 
 /** A processor that never checks whether it still owns its partitions: the brokers must fence it (KIP-447). */
 class KafkaProcessor {
-  readonly #actor: Actor;
+  readonly #actor: TransactionActor;
   readonly #version: 1 | 2;
   readonly #client: KafkaClient;
   readonly #group: KafkaGroup;
   #producer: KafkaTransactor;
 
-  constructor(actor: Actor, version: 1 | 2) {
+  constructor(actor: TransactionActor, version: 1 | 2) {
     this.#actor = actor;
     this.#version = version;
     this.#client = connectKafka(actor, STABLE_OFFSETS);
     this.#producer = new KafkaTransactor(actor, version);
     this.#group = new KafkaGroup(this.#client, {
       group: GROUP,
-      topic: INPUT,
+      topic: INPUT_TOPIC,
       requireStable: true,
       sessionTimeoutMs: SESSION_TIMEOUT_MS,
       rebalanceTimeoutMs: SESSION_TIMEOUT_MS,
@@ -91,7 +91,7 @@ class KafkaProcessor {
       committed,
       ([partition, offset]) =>
         new PartitionReader(this.#client, {
-          topic: INPUT,
+          topic: INPUT_TOPIC,
           partition,
           offset: Math.max(0, offset),
           maxWaitMs: 0,
@@ -102,7 +102,9 @@ class KafkaProcessor {
   /** Copies records in one transaction. Returns false if the caller must rewind to the committed offsets. */
   async #process(records: readonly KafkaRecord[]): Promise<boolean> {
     const { stage, prng } = this.#actor;
-    stage.history.inputs.push(...records.map((record) => readOf(this.#actor, INPUT, record)));
+    stage.history.inputs.push(
+      ...records.map((record) => committedReadOf(this.#actor, INPUT_TOPIC, record)),
+    );
     const offsets = new Map(records.map(({ partition, offset }) => [partition, offset + 1]));
     // Sometimes stall past the session timeout, so that another member gets the partitions.
     if (stage.phase !== 'ending' && prng.chance(0.1))
@@ -112,11 +114,12 @@ class KafkaProcessor {
         const outputs = records
           .filter((record) => record.partition === partition)
           .map(({ key, value }) => ({ key: String(key), value: String(value) }));
-        if ((await write({ topic: OUTPUT, partition }, outputs)) === undefined) return false;
+        if ((await write({ topic: OUTPUT_TOPIC, partition }, outputs)) === undefined) return false;
       }
       const member = this.#group.identity();
       return (
-        (await this.#producer.sendOffsets({ member, topic: INPUT, offsets })) && prng.chance(0.8)
+        (await this.#producer.sendOffsets({ member, topic: INPUT_TOPIC, offsets })) &&
+        prng.chance(0.8)
       );
     });
     stage.count(`transaction of a Kafka processor: ${outcome}`);

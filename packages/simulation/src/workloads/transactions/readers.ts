@@ -1,22 +1,22 @@
 /** Consumers with read_committed isolation, over the SDK and over the Kafka protocol. */
 import { partitionName } from '@relevo/base/ids';
 import type { KafkaClient } from '../kafka/kafka-client.ts';
-import { KafkaFetches } from '../kafka/kafka-fetches.ts';
-import type { KafkaRecord, Position } from '../kafka/kafka-fetches.ts';
+import { KafkaFetcher } from '../kafka/kafka-fetches.ts';
+import type { KafkaRecord, FetchPosition } from '../kafka/kafka-fetches.ts';
 import { KafkaDisconnected } from '../kafka/kafka-link.ts';
 import type { TopicPartition } from '../kafka/transaction-calls.ts';
 import { connectKafka, connectSdk, pause } from '../stage.ts';
 import { PARTITIONS, partitionsOf } from './stage.ts';
-import type { Actor } from './stage.ts';
-import type { Read } from './transaction-history.ts';
+import type { TransactionActor } from './stage.ts';
+import type { CommittedRead } from './transaction-history.ts';
 
 const MAX_WAIT_MS = 800;
 
-export const readOf = (
-  { stage }: Actor,
+export const committedReadOf = (
+  { stage }: TransactionActor,
   topic: string,
   { partition, offset, value }: Omit<KafkaRecord, 'key'>,
-): Read => ({
+): CommittedRead => ({
   partition: partitionName(topic, partition),
   offset,
   value: String(value),
@@ -24,7 +24,7 @@ export const readOf = (
 });
 
 /** Adds the records of all topics to `reads`. */
-export async function readWithSdk(actor: Actor, reads: Read[]): Promise<void> {
+export async function readWithSdk(actor: TransactionActor, reads: CommittedRead[]): Promise<void> {
   const client = await connectSdk(actor);
   const topics = [...PARTITIONS.keys()];
   const consumer = client.consumer({
@@ -33,11 +33,14 @@ export async function readWithSdk(actor: Actor, reads: Read[]): Promise<void> {
     from: 'earliest',
     isolation: 'read_committed',
   });
-  for await (const record of consumer) reads.push(readOf(actor, record.topic, record));
+  for await (const record of consumer) reads.push(committedReadOf(actor, record.topic, record));
 }
 
 /** Adds the records of all topics to `reads`. */
-export async function readWithKafka(actor: Actor, reads: Read[]): Promise<void> {
+export async function readWithKafka(
+  actor: TransactionActor,
+  reads: CommittedRead[],
+): Promise<void> {
   const follow = async (at: TopicPartition): Promise<void> => {
     const reader = new PartitionReader(connectKafka(actor), {
       ...at,
@@ -45,7 +48,8 @@ export async function readWithKafka(actor: Actor, reads: Read[]): Promise<void> 
       maxWaitMs: MAX_WAIT_MS,
     });
     for (;;) {
-      for (const record of await reader.poll()) reads.push(readOf(actor, at.topic, record));
+      for (const record of await reader.poll())
+        reads.push(committedReadOf(actor, at.topic, record));
       if (actor.prng.chance(0.2)) await pause(actor, actor.prng.exponential(200));
     }
   };
@@ -61,13 +65,13 @@ interface PartitionReaderOptions extends TopicPartition {
 export class PartitionReader {
   readonly #client: KafkaClient;
   readonly #at: TopicPartition;
-  readonly #fetches: KafkaFetches;
-  #position: Position;
+  readonly #fetches: KafkaFetcher;
+  #position: FetchPosition;
 
   constructor(client: KafkaClient, options: PartitionReaderOptions) {
     this.#client = client;
     this.#at = options;
-    this.#fetches = new KafkaFetches(client, { ...options, isCommittedOnly: true });
+    this.#fetches = new KafkaFetcher(client, { ...options, isCommittedOnly: true });
     this.#position = { offset: options.offset, epoch: -1 };
   }
 

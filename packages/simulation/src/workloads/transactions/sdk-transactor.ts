@@ -2,8 +2,8 @@
 import { RelevoError } from '@relevo/client';
 import type { Producer, Relevo } from '@relevo/client';
 import { TRANSACTION_TIMEOUT_MS } from './stage.ts';
-import type { Actor, Transactor, Write } from './stage.ts';
-import type { Outcome } from './transaction-history.ts';
+import type { TransactionActor, Transactor, WriteRecords } from './stage.ts';
+import type { TransactionOutcome } from './transaction-history.ts';
 
 /** The errors that a transaction may end with. Any other error with a known outcome fails the run. */
 const EXPECTED: ReadonlySet<string> = new Set([
@@ -12,24 +12,27 @@ const EXPECTED: ReadonlySet<string> = new Set([
   'TRANSACTION_ABORTED',
 ]);
 
-class WantedAbort extends Error {}
+class DeliberateAbort extends Error {}
 
 export class SdkTransactor implements Transactor {
-  readonly #actor: Actor;
+  readonly #actor: TransactionActor;
   readonly #producer: Producer;
   isFenced = false;
 
-  constructor(actor: Actor, client: Relevo) {
+  constructor(actor: TransactionActor, client: Relevo) {
     this.#actor = actor;
     this.#producer = client.producer({
       transactionalId: actor.name,
-      transactionTimeoutMs: actor.stage.world.overDistance(TRANSACTION_TIMEOUT_MS),
+      transactionTimeoutMs: actor.stage.world.withDistanceAllowance(TRANSACTION_TIMEOUT_MS),
       lingerMs: actor.prng.pick([0, 2]),
       deliveryTimeoutMs: actor.prng.pick([1_500, 120_000]),
     });
   }
 
-  async run(work: (write: Write) => Promise<boolean>, attempts: number): Promise<Outcome> {
+  async run(
+    work: (write: WriteRecords) => Promise<boolean>,
+    attempts: number,
+  ): Promise<TransactionOutcome> {
     try {
       await this.#producer.transaction(
         async (tx) => {
@@ -46,7 +49,7 @@ export class SdkTransactor implements Transactor {
               return undefined;
             }
           });
-          if (!commits) throw failure ?? new WantedAbort();
+          if (!commits) throw failure ?? new DeliberateAbort();
         },
         { attempts },
       );
@@ -56,8 +59,8 @@ export class SdkTransactor implements Transactor {
     }
   }
 
-  #outcomeOf(error: unknown): Outcome {
-    if (error instanceof WantedAbort) return 'aborted';
+  #outcomeOf(error: unknown): TransactionOutcome {
+    if (error instanceof DeliberateAbort) return 'aborted';
     if (!(error instanceof RelevoError)) throw error;
     this.#actor.stage.count(`SDK: ${error.code}`);
     this.#actor.stage.world.note('refused', this.#actor.name, error.message);

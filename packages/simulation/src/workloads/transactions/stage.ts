@@ -1,18 +1,18 @@
 /** The topic names, types and helpers that the clients of the transactions workload share. */
 import type { TopicPartition } from '../kafka/transaction-calls.ts';
-import type { Actor as ActorOn, Stage as AnyStage } from '../stage.ts';
-import type { Outcome, TransactionHistory } from './transaction-history.ts';
+import type { Actor as ActorOn, WorkloadContext as AnyStage } from '../stage.ts';
+import type { TransactionOutcome, TransactionHistory } from './transaction-history.ts';
 
 /** Writers fill INPUT and COMPACTED. The processors of GROUP copy INPUT to OUTPUT. */
-export const INPUT = 'orders';
-export const COMPACTED = 'balances';
-export const OUTPUT = 'invoices';
+export const INPUT_TOPIC = 'orders';
+export const COMPACTED_INPUT_TOPIC = 'balances';
+export const OUTPUT_TOPIC = 'invoices';
 export const GROUP = 'billing';
 
 export const PARTITIONS: ReadonlyMap<string, number> = new Map([
-  [INPUT, 2],
-  [COMPACTED, 1],
-  [OUTPUT, 2],
+  [INPUT_TOPIC, 2],
+  [COMPACTED_INPUT_TOPIC, 1],
+  [OUTPUT_TOPIC, 2],
 ]);
 
 export const partitionsOf = (...topics: readonly string[]): TopicPartition[] =>
@@ -21,7 +21,7 @@ export const partitionsOf = (...topics: readonly string[]): TopicPartition[] =>
   );
 
 /** Whether a partition belongs to an internal topic or to the transactions workload, which checks only those. */
-export const isChecked = (partition: string): boolean =>
+export const isCheckedPartition = (partition: string): boolean =>
   partition.startsWith('__') || PARTITIONS.has(partition.replace(/-\d+$/, ''));
 
 export const TRANSACTION_TIMEOUT_MS = 1_000;
@@ -29,11 +29,11 @@ export const TRANSACTION_TIMEOUT_MS = 1_000;
 /** The SDK, or a client of the Kafka protocol with this `transaction.version`. */
 export type ClientKind = 'sdk' | 1 | 2;
 
-export interface Stage extends AnyStage {
+export interface TransactionContext extends AnyStage {
   readonly history: TransactionHistory;
 }
 
-export type Actor = ActorOn<Stage>;
+export type TransactionActor = ActorOn<TransactionContext>;
 
 export interface NewRecord {
   readonly key: string;
@@ -41,7 +41,7 @@ export interface NewRecord {
 }
 
 /** Resolves with the offset of each record; undefined: the write has failed. */
-export type Write = (
+export type WriteRecords = (
   at: TopicPartition,
   records: readonly NewRecord[],
 ) => Promise<readonly number[] | undefined>;
@@ -50,5 +50,8 @@ export type Write = (
 export interface Transactor {
   readonly isFenced: boolean;
   /** Runs `work` in a transaction, and commits if it returns true. It makes up to `attempts` tries. */
-  run(work: (write: Write) => Promise<boolean>, attempts: number): Promise<Outcome>;
+  run(
+    work: (write: WriteRecords) => Promise<boolean>,
+    attempts: number,
+  ): Promise<TransactionOutcome>;
 }

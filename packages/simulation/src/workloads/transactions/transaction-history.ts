@@ -1,8 +1,8 @@
 /** The clients' transactions and reads. Times are simulated milliseconds, and partitions have names like `orders-1`. */
 
-export type Outcome = 'committed' | 'aborted' | 'unknown';
+export type TransactionOutcome = 'committed' | 'aborted' | 'unknown';
 
-export interface Written {
+export interface WrittenRecord {
   readonly partition: string;
   /** The record's value, which is unique in the run. */
   readonly value: string;
@@ -11,23 +11,23 @@ export interface Written {
 }
 
 /** One attempt at a transaction. */
-export interface Attempt {
+export interface TransactionAttempt {
   readonly name: string;
   /** Identifies the producer instance. Transactions with the same one ran one after the other. */
   readonly producer: object;
-  readonly writes: Written[];
+  readonly writes: WrittenRecord[];
   /** The last few values that each consumer had received when this transaction asked to commit. */
   reads: readonly string[];
   /** When the client asked to commit, or undefined if it never did. */
   commitAskedMs?: number | undefined;
   /** What the client was told. */
-  outcome: Outcome;
+  outcome: TransactionOutcome;
   /** True if a newer producer with the same transactional id had committed before this one asked to commit. */
   isZombie?: boolean;
 }
 
 /** A record that a read_committed reader got. */
-export interface Read {
+export interface CommittedRead {
   readonly partition: string;
   readonly offset: number;
   readonly value: string;
@@ -36,9 +36,9 @@ export interface Read {
 
 export interface TransactionHistory {
   /** All transaction attempts, in the order in which they began. */
-  readonly attempts: Attempt[];
+  readonly attempts: TransactionAttempt[];
   /** The records that each reader got, by its name. Each reads all partitions from start to end. */
-  readonly readers: Map<string, Read[]>;
+  readonly readers: Map<string, CommittedRead[]>;
   /** The records that the read-process-write loops have read. After an abort, a record appears again. */
-  readonly inputs: Read[];
+  readonly inputs: CommittedRead[];
 }

@@ -2,13 +2,13 @@
 import { partitionName } from '@relevo/base/ids';
 import type { Relevo } from '@relevo/client';
 import { committedRecords } from '../../checkers/logged.ts';
-import type { LoggedRecord, Logs } from '../../checkers/logged.ts';
+import type { LoggedRecord, PartitionLogs } from '../../checkers/logged.ts';
 import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
-import { report } from '../../cluster/run.ts';
-import { Faults } from '../../faults/aimed-faults.ts';
+import { failOnAnomalies } from '../../cluster/run.ts';
+import { TargetedFaults } from '../../faults/aimed-faults.ts';
 import type { Prng } from '../../world/prng.ts';
 import type { World } from '../../world/world.ts';
-import { bootActor, stageOf, untilDone } from '../stage.ts';
+import { bootActor, createWorkloadContext, untilDone } from '../stage.ts';
 import { checkLeaders, checkReplicas, isCompacted } from './check-cluster.ts';
 import { checkExactlyOnce, checkHistory } from './check-history.ts';
 import { checkLogs } from './check-logs.ts';
@@ -17,17 +17,17 @@ import { copyMarkers } from './late-markers.ts';
 import { runProcessor } from './processors.ts';
 import { readWithKafka, readWithSdk } from './readers.ts';
 import {
-  COMPACTED,
-  INPUT,
-  OUTPUT,
+  COMPACTED_INPUT_TOPIC,
+  INPUT_TOPIC,
+  OUTPUT_TOPIC,
   PARTITIONS,
   TRANSACTION_TIMEOUT_MS,
-  isChecked,
+  isCheckedPartition,
   partitionsOf,
 } from './stage.ts';
-import type { Actor, ClientKind, Stage } from './stage.ts';
-import type { Outcome, Read } from './transaction-history.ts';
-import { Writer } from './writer.ts';
+import type { TransactionActor, ClientKind, TransactionContext } from './stage.ts';
+import type { TransactionOutcome, CommittedRead } from './transaction-history.ts';
+import { TransactionWriter } from './writer.ts';
 
 const KINDS: readonly ClientKind[] = ['sdk', 1, 2];
 const LOOK_MS = 200;
@@ -39,8 +39,8 @@ export class TransactionWorkload {
   readonly #world: World;
   readonly prng: Prng;
   readonly #cluster: CheckedCluster;
-  readonly stage: Stage;
-  readonly faults: Faults;
+  readonly stage: TransactionContext;
+  readonly faults: TargetedFaults;
   /** The writers and processors, each with the function that boots it. */
   readonly clients: Map<string, () => void> = new Map();
   readonly #writing = new Set<string>();
@@ -52,10 +52,10 @@ export class TransactionWorkload {
     this.prng = world.prng.split('transactions');
     this.#cluster = cluster;
     this.stage = {
-      ...stageOf(world, brokers),
+      ...createWorkloadContext(world, brokers),
       history: { attempts: [], readers: new Map(), inputs: [] },
     };
-    this.faults = new Faults(cluster);
+    this.faults = new TargetedFaults(cluster);
   }
 
   /** Raises the producers' epochs to nearly the maximum, to test their overflow. Call it before `start`. */
@@ -82,7 +82,7 @@ export class TransactionWorkload {
   }
 
   untilHealthy(): Promise<void> {
-    return this.#until(() => this.#cluster.unhealthy());
+    return this.#until(() => this.#cluster.healthProblems());
   }
 
   /** Waits until each producer has committed once more and no transaction is open. Then runs the final checks. */
@@ -93,8 +93,8 @@ export class TransactionWorkload {
     this.#startReader('last-sdk-reader', readWithSdk);
     this.#startReader('last-kafka-reader', readWithKafka);
     await this.#untilStable((logs) => [...this.#unread(logs), ...incomplete(logs)]);
-    report(this.#check());
-    const count = (wanted: Outcome): number =>
+    failOnAnomalies(this.#check());
+    const count = (wanted: TransactionOutcome): number =>
       this.stage.history.attempts.filter(({ outcome }) => outcome === wanted).length;
     const { tally } = this.#world;
     tally.acknowledged += count('committed');
@@ -110,7 +110,11 @@ export class TransactionWorkload {
       'segment.ms': 1_000,
     };
     for (const [topic, partitions] of PARTITIONS) {
-      await admin.createTopic({ topic, partitions, config: topic === COMPACTED ? compacted : {} });
+      await admin.createTopic({
+        topic,
+        partitions,
+        config: topic === COMPACTED_INPUT_TOPIC ? compacted : {},
+      });
     }
   }
 
@@ -121,7 +125,7 @@ export class TransactionWorkload {
       const name = writerName(kind);
       this.#writing.add(name);
       this.#startClient(name, async (actor) => {
-        await Writer.run(actor, kind);
+        await TransactionWriter.run(actor, kind);
         this.#writing.delete(name);
       });
     }
@@ -133,18 +137,21 @@ export class TransactionWorkload {
     else this.#startReader('kafka-reader', readWithKafka);
   }
 
-  #startClient(name: string, main: (actor: Actor) => Promise<void>): void {
+  #startClient(name: string, main: (actor: TransactionActor) => Promise<void>): void {
     this.clients.set(name, () => this.#boot(name, main));
     this.#boot(name, main);
   }
 
-  #startReader(name: string, read: (actor: Actor, reads: Read[]) => Promise<void>): void {
-    const reads: Read[] = [];
+  #startReader(
+    name: string,
+    read: (actor: TransactionActor, reads: CommittedRead[]) => Promise<void>,
+  ): void {
+    const reads: CommittedRead[] = [];
     this.stage.history.readers.set(name, reads);
     this.#boot(name, (actor) => read(actor, reads));
   }
 
-  #boot(name: string, main: (actor: Actor) => Promise<void>): void {
+  #boot(name: string, main: (actor: TransactionActor) => Promise<void>): void {
     bootActor({ stage: this.stage, name, prng: this.prng }, main);
   }
 
@@ -154,21 +161,21 @@ export class TransactionWorkload {
     return untilDone(this.stage, LOOK_MS, missing, () => this.#check());
   }
 
-  #untilStable(missing: (logs: Logs) => readonly string[]): Promise<void> {
+  #untilStable(missing: (logs: PartitionLogs) => readonly string[]): Promise<void> {
     const cluster = this.#cluster;
     return this.#until(() => {
-      const reasons = [...cluster.unhealthy(), ...cluster.unstable()];
+      const reasons = [...cluster.healthProblems(), ...cluster.unstablePartitions()];
       return reasons.length > 0 ? reasons : missing(this.#logs());
     });
   }
 
-  #unprocessed(logs: Logs): string[] {
-    const done = new Set(committedIn(logs, OUTPUT).map(({ value }) => value));
-    const left = committedIn(logs, INPUT).filter(({ value }) => !done.has(value));
+  #unprocessed(logs: PartitionLogs): string[] {
+    const done = new Set(committedIn(logs, OUTPUT_TOPIC).map(({ value }) => value));
+    const left = committedIn(logs, INPUT_TOPIC).filter(({ value }) => !done.has(value));
     return left.length === 0 ? [] : [`${left.length} records are not processed`];
   }
 
-  #unread(logs: Logs): string[] {
+  #unread(logs: PartitionLogs): string[] {
     return [...ofUsers(logs)].flatMap(([partition, log]) => {
       const last = committedRecords(log).at(-1);
       if (last === undefined) return [];
@@ -186,12 +193,12 @@ export class TransactionWorkload {
   async #watchLeaders(): Promise<void> {
     for (;;) {
       await this.#world.sleep(LOOK_MS);
-      report(checkLeaders(this.#cluster, this.#world.nowMs));
+      failOnAnomalies(checkLeaders(this.#cluster, this.#world.nowMs));
     }
   }
 
-  #logs(): Logs {
-    return new Map([...this.#cluster.logs()].filter(([name]) => isChecked(name)));
+  #logs(): PartitionLogs {
+    return new Map([...this.#cluster.logs()].filter(([name]) => isCheckedPartition(name)));
   }
 
   *#check(): Generator<string> {
@@ -199,11 +206,12 @@ export class TransactionWorkload {
     yield* checkLogs(logs, (beganMs) => this.#deadlineOf(beganMs));
     yield* checkReplicas(this.#cluster, logs, this.stage.count);
     yield* checkHistory(this.stage.history, ofUsers(logs), isCompacted);
-    yield* checkExactlyOnce(committedIn(logs, INPUT), committedIn(logs, OUTPUT));
+    yield* checkExactlyOnce(committedIn(logs, INPUT_TOPIC), committedIn(logs, OUTPUT_TOPIC));
   }
 
   #deadlineOf(beganMs: number): number {
-    let deadlineMs = beganMs + this.#world.overDistance(TRANSACTION_TIMEOUT_MS) + ABORT_SLACK_MS;
+    let deadlineMs =
+      beganMs + this.#world.withDistanceAllowance(TRANSACTION_TIMEOUT_MS) + ABORT_SLACK_MS;
     for (const { fromMs, toMs } of this.#outages) {
       if (fromMs <= deadlineMs) deadlineMs = Math.max(deadlineMs, toMs);
     }
@@ -213,15 +221,16 @@ export class TransactionWorkload {
 
 const writerName = (kind: ClientKind): string => `writer-${kind}`;
 
-const ofUsers = (logs: Logs): Logs => new Map([...logs].filter(([name]) => !name.startsWith('__')));
+const ofUsers = (logs: PartitionLogs): PartitionLogs =>
+  new Map([...logs].filter(([name]) => !name.startsWith('__')));
 
-const committedIn = (logs: Logs, topic: string): LoggedRecord[] =>
+const committedIn = (logs: PartitionLogs, topic: string): LoggedRecord[] =>
   partitionsOf(topic).flatMap(({ partition }) =>
     committedRecords(logs.get(partitionName(topic, partition)) ?? []),
   );
 
 /** The transactions that their coordinators have not completed. */
-function incomplete(logs: Logs): string[] {
+function incomplete(logs: PartitionLogs): string[] {
   const changes = [...logs.values()].flat().flatMap(({ states }) => states);
   const latest = new Map(changes.map(({ transactionalId, state }) => [transactionalId, state]));
   return [...latest]

@@ -3,10 +3,19 @@ import { partitionName } from '@relevo/base/ids';
 import type { TopicPartition } from '../kafka/transaction-calls.ts';
 import { KafkaTransactor } from './kafka-transactor.ts';
 import { SdkTransactor } from './sdk-transactor.ts';
-import { EXPIRATION_MS, connectSdk, pause } from '../stage.ts';
-import { COMPACTED, INPUT, TRANSACTION_TIMEOUT_MS, partitionsOf } from './stage.ts';
-import type { Actor, ClientKind, Transactor, Write } from './stage.ts';
-import type { Attempt, Outcome, Written } from './transaction-history.ts';
+import { PRODUCER_EXPIRATION_MS, connectSdk, pause } from '../stage.ts';
+import {
+  COMPACTED_INPUT_TOPIC,
+  INPUT_TOPIC,
+  TRANSACTION_TIMEOUT_MS,
+  partitionsOf,
+} from './stage.ts';
+import type { TransactionActor, ClientKind, Transactor, WriteRecords } from './stage.ts';
+import type {
+  TransactionAttempt,
+  TransactionOutcome,
+  WrittenRecord,
+} from './transaction-history.ts';
 
 type Style =
   | 'commit'
@@ -30,22 +39,23 @@ const STYLES: readonly Style[] = (
 const KEYS = 10;
 const THINK_MS = 500;
 
-export class Writer {
-  readonly #actor: Actor;
+export class TransactionWriter {
+  readonly #actor: TransactionActor;
   readonly #open: () => Transactor;
   #current: Transactor;
 
-  private constructor(actor: Actor, open: () => Transactor) {
+  private constructor(actor: TransactionActor, open: () => Transactor) {
     this.#actor = actor;
     this.#open = open;
     this.#current = open();
   }
 
   /** Runs random transactions until the faults are over, and then until one more has committed. */
-  static async run(actor: Actor, kind: ClientKind): Promise<void> {
-    if (kind !== 'sdk') return new Writer(actor, () => new KafkaTransactor(actor, kind)).#loop();
+  static async run(actor: TransactionActor, kind: ClientKind): Promise<void> {
+    if (kind !== 'sdk')
+      return new TransactionWriter(actor, () => new KafkaTransactor(actor, kind)).#loop();
     const client = await connectSdk(actor);
-    return new Writer(actor, () => new SdkTransactor(actor, client)).#loop();
+    return new TransactionWriter(actor, () => new SdkTransactor(actor, client)).#loop();
   }
 
   async #loop(): Promise<void> {
@@ -60,20 +70,20 @@ export class Writer {
       // Half of the time, begin the next transaction at once, while the last one's markers are
       // being written.
       const thinkMs = prng.chance(0.5) ? 0 : prng.exponential(THINK_MS);
-      mustCommit = outcome === 'committed' && thinkMs < EXPIRATION_MS / 2;
-      if (thinkMs > 0) await pause(this.#actor, Math.min(thinkMs, 1.5 * EXPIRATION_MS));
+      mustCommit = outcome === 'committed' && thinkMs < PRODUCER_EXPIRATION_MS / 2;
+      if (thinkMs > 0) await pause(this.#actor, Math.min(thinkMs, 1.5 * PRODUCER_EXPIRATION_MS));
     }
     while ((await this.#transact('commit')) !== 'committed') await pause(this.#actor, 100);
   }
 
-  async #transact(style: Style): Promise<Outcome> {
+  async #transact(style: Style): Promise<TransactionOutcome> {
     const { stage, name } = this.#actor;
     const { attempts } = stage.history;
     if (this.#current.isFenced) this.#current = this.#open();
     const producer = this.#current;
-    let attempt: Attempt | undefined;
+    let attempt: TransactionAttempt | undefined;
     let working: Promise<boolean> | undefined;
-    const work = (write: Write): Promise<boolean> => {
+    const work = (write: WriteRecords): Promise<boolean> => {
       if (attempt !== undefined) attempt.outcome = 'aborted';
       attempt = {
         name: `t${attempts.length}`,
@@ -95,7 +105,7 @@ export class Writer {
     return outcome;
   }
 
-  async #work(attempt: Attempt, style: Style, write: Write): Promise<boolean> {
+  async #work(attempt: TransactionAttempt, style: Style, write: WriteRecords): Promise<boolean> {
     const { stage, prng } = this.#actor;
     const written = this.#writeSome(attempt, write);
     if (style === 'hasty abort') {
@@ -107,7 +117,7 @@ export class Writer {
       this.#current = this.#open();
       attempt.isZombie = (await this.#transact('commit')) === 'committed';
     }
-    const timeoutMs = this.#actor.stage.world.overDistance(TRANSACTION_TIMEOUT_MS);
+    const timeoutMs = this.#actor.stage.world.withDistanceAllowance(TRANSACTION_TIMEOUT_MS);
     if (style === 'slow') await pause(this.#actor, timeoutMs * prng.between(0.7, 1.8));
     else if (prng.chance(0.3)) await pause(this.#actor, prng.between(0, 200));
     if (prng.chance(0.3) && !(await this.#writeSome(attempt, write))) return false;
@@ -120,8 +130,8 @@ export class Writer {
   }
 
   /** Writes records to a few random partitions. Returns false if a write has failed. */
-  async #writeSome(attempt: Attempt, write: Write): Promise<boolean> {
-    const all = partitionsOf(INPUT, COMPACTED);
+  async #writeSome(attempt: TransactionAttempt, write: WriteRecords): Promise<boolean> {
+    const all = partitionsOf(INPUT_TOPIC, COMPACTED_INPUT_TOPIC);
     const chosen = new Set(all.map(() => this.#actor.prng.pick(all)));
     const results = await Promise.all(
       Array.from(chosen, (at) => this.#writeTo(at, attempt, write)),
@@ -129,10 +139,14 @@ export class Writer {
     return results.every(Boolean);
   }
 
-  async #writeTo(at: TopicPartition, { name, writes }: Attempt, write: Write): Promise<boolean> {
+  async #writeTo(
+    at: TopicPartition,
+    { name, writes }: TransactionAttempt,
+    write: WriteRecords,
+  ): Promise<boolean> {
     const { prng } = this.#actor;
     const partition = partitionName(at.topic, at.partition);
-    const added = Array.from({ length: prng.integer(1, 2) }, (_, index): Written => ({
+    const added = Array.from({ length: prng.integer(1, 2) }, (_, index): WrittenRecord => ({
       partition,
       value: `${name}.${writes.length + index}`,
     }));
