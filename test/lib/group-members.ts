@@ -3,7 +3,7 @@ import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { Channel, MessageStream, Transport } from '@relevo/base/ports';
-import { HeartbeatBatcher } from '@relevo/client-core/group/renewals';
+import { HeartbeatBatcher } from '@relevo/client-core/group/heartbeat-batcher';
 import {
   GroupsService,
   commitOffsetsRequest,

@@ -64,7 +64,7 @@ test('grpc-js has no further private hook', () => {
     ],
     // These casts reach nothing private.
     'grpc-channel.ts': ['this as ClientStream<unknown, unknown>'],
-    'grpc-describe.ts': ['{} as unknown as Server', "run as unknown as Handler['run']"],
+    'grpc-reflection.ts': ['{} as unknown as Server', "run as unknown as Handler['run']"],
     'grpc-status.ts': [
       'thrown as Partial<StatusObject>',
       'name as ErrorCode',

@@ -354,7 +354,11 @@ const FORBIDDEN_IMPORTS: readonly ForbiddenImport[] = [
     why: 'only the proxy calls other brokers',
   },
   { from: within(DOORS), to: /^mirrors\/src\/(?!create-mirrors$)/, why: 'doors call services' },
-  { from: within(DOORS), to: /^controller\/src\/image$/, why: 'use services/src/core/topics.ts' },
+  {
+    from: within(DOORS),
+    to: /^controller\/src\/image$/,
+    why: 'use services/src/core/topic-metadata-service.ts',
+  },
   { from: within(DOORS), to: /^services\/src\/core\/access$/, why: 'services authorize' },
   { from: within(SERVICES), to: within('rpc/src/gen', DOORS), why: 'services use domain types' },
   { from: within(COORDINATORS), to: within(SERVICES), why: 'services are above coordinators' },

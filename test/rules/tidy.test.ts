@@ -126,17 +126,25 @@ const BREAKS: readonly (readonly [
   ],
   ...[
     ['a service imports a door', 'mqtt/src/services', '../door/framer.ts'],
-    ['a call imports a coordinator', 'node/src/peers', '../coordinators/groups.ts'],
+    ['a call imports a coordinator', 'node/src/peers', '../coordinators/group-coordinators.ts'],
     ['a coordinator avoids PartitionIo', 'queues/src/shares', '@relevo/replicas/partition-manager'],
     ['a coordinator calls a service', 'queues/src/shares', '@relevo/services/core/admin'],
-    ['a door imports a coordinator', 'kafka-server/src', '@relevo/node/coordinators/groups'],
+    [
+      'a door imports a coordinator',
+      'kafka-server/src',
+      '@relevo/node/coordinators/group-coordinators',
+    ],
     ['a door imports share partitions', 'server/src/grpc', '@relevo/queues/shares/job-reader'],
     ['a door calls a broker', 'kafka-server/src/apis', '@relevo/node/peers/leaders'],
     ['a door reads the image', 'mqtt/src/door', '@relevo/controller/image'],
     ['a door authorizes', 'http-server/src/door', '@relevo/services/core/access'],
     ['a door reads a replica', 'server/src/grpc', '@relevo/replicas/partition-io'],
     ['a service builds a message', 'groups/src', '@relevo/rpc/gen/cluster/replication'],
-    ['the metadata imports the controller', 'node/src/metadata', '../controller/proposals.ts'],
+    [
+      'the metadata imports the controller',
+      'node/src/metadata',
+      '../controller/metadata-proposals.ts',
+    ],
     ['a folder imports the top', 'server/src/grpc', '../node-types.ts'],
     ['a folder has no place in the order', 'node/src/misc', '../config/paths.ts'],
   ].map(([what, folder, target]) => [
@@ -155,7 +163,7 @@ const BREAKS: readonly (readonly [
   [
     'packagesListTheirExports',
     'an unlisted module',
-    inFolder('node/src/peers', '@relevo/replicas/appends'),
+    inFolder('node/src/peers', '@relevo/replicas/partition-appender'),
   ],
   [
     'packagesListTheirExports',
@@ -165,7 +173,7 @@ const BREAKS: readonly (readonly [
   [
     'importsFormNoCircle',
     'a late import of the importer',
-    () => ['packages/replicas/src/lease.ts', `await import${"('./appends.ts')"};`],
+    () => ['packages/replicas/src/lease.ts', `await import${"('./partition-appender.ts')"};`],
   ],
   ['logFoldersKeepTheirOrder', 'a file outside the folders', source('log', '')],
   [

@@ -7,7 +7,7 @@ import type {
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import { walkManifest } from './manifest.ts';
 import type { ManifestPageReader } from './manifest.ts';
-import type { ArchiveObjects } from './objects.ts';
+import type { ArchiveObjects } from './archive-objects.ts';
 import { sliceBatches } from './remote-logs.ts';
 
 const READ_AHEAD = 8;

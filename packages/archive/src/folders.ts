@@ -5,11 +5,11 @@ import { StoreError } from '@relevo/base/object-store';
 import { escapeControlCharacters } from '@relevo/base/printable';
 import type { ClusterFolder, ReleaseFolderResponse } from '@relevo/rpc/gen/client/backups';
 import { PointTopicsCodec } from '@relevo/rpc/gen/cluster/archive-objects';
-import { RestorePointCatalog } from './catalog.ts';
-import type { RestorePointHead } from './catalog.ts';
+import { RestorePointCatalog } from './restore-point-catalog.ts';
+import type { RestorePointHead } from './restore-point-catalog.ts';
 import { CLUSTERS_FOLDER, PINS_FOLDER, RELEASED_FOLDER, ownerOfPin, pointsFolder } from './keys.ts';
-import { undefinedIfLost } from './objects.ts';
-import type { ArchiveObjects } from './objects.ts';
+import { undefinedIfLost } from './archive-objects.ts';
+import type { ArchiveObjects } from './archive-objects.ts';
 
 /** A cluster that writes no heartbeats is assumed to be running for this long after its last backup. */
 const POINT_LIFE_MS = 24 * 3_600_000;

@@ -16,11 +16,11 @@ import {
   entriesInRange,
 } from './manifest.ts';
 import type { ManifestPageReader } from './manifest.ts';
-import { ObjectBuilder, undefinedIfLost } from './objects.ts';
-import type { ArchiveObjects } from './objects.ts';
+import { ObjectBuilder, undefinedIfLost } from './archive-objects.ts';
+import type { ArchiveObjects } from './archive-objects.ts';
 import { addBlock, finishRange } from './range-writer.ts';
 import type { FinishedRange } from './range-writer.ts';
-import { checkExtent } from './read-back.ts';
+import { checkExtent } from './verify-upload.ts';
 import { sliceBatches } from './remote-logs.ts';
 import type { RemoteLog } from './remote-logs.ts';
 

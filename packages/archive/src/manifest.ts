@@ -14,7 +14,7 @@
 import { defined } from '@relevo/base/assert';
 import { ManifestPageCodec } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { Extent, ManifestEntry, ManifestPage } from '@relevo/rpc/gen/cluster/archive-objects';
-import type { ObjectBuilder } from './objects.ts';
+import type { ObjectBuilder } from './archive-objects.ts';
 
 export const BLOCK_LEVEL = 0;
 export const RANGE_LEVEL = 1;

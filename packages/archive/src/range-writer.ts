@@ -23,8 +23,8 @@ import type {
 import { encodeIndexCopy } from './index-copy.ts';
 import { indexCopyKey } from './keys.ts';
 import { BLOCK_LEVEL, RANGE_LEVEL, totalEntryBytes, addRangeToManifest } from './manifest.ts';
-import { ObjectBuilder } from './objects.ts';
-import type { NewObject } from './objects.ts';
+import { ObjectBuilder } from './archive-objects.ts';
+import type { NewObject } from './archive-objects.ts';
 
 /**
  * The target size of a block, the unit that one request reads from the object store. A larger batch

@@ -16,7 +16,7 @@ import type { Extent, Manifest, ManifestEntry } from '@relevo/rpc/gen/cluster/ar
 import { PendingLoad, untilLoaded } from './loading.ts';
 import { ExtentCache } from './extent-cache.ts';
 import { BLOCK_LEVEL, RANGE_LEVEL, extentOf, walkManifest } from './manifest.ts';
-import type { ArchiveObjects } from './objects.ts';
+import type { ArchiveObjects } from './archive-objects.ts';
 import type { BatchBlock } from './range-writer.ts';
 import { createRateLimiter } from './rate-limit.ts';
 

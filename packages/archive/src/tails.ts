@@ -15,8 +15,8 @@ import type {
   TailBlock,
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import { originalKey, redactedFolder } from './keys.ts';
-import { ObjectBuilder } from './objects.ts';
-import type { ArchiveObjects } from './objects.ts';
+import { ObjectBuilder } from './archive-objects.ts';
+import type { ArchiveObjects } from './archive-objects.ts';
 import { BLOCK_BYTES, addBlock } from './range-writer.ts';
 import type { BatchBlock } from './range-writer.ts';
 

@@ -10,11 +10,11 @@ import type {
   PartitionBackup,
 } from '@relevo/rpc/gen/cluster/archive-objects';
 import { backupBlocks, partitionBackupsOf } from './backups.ts';
-import { RestorePointCatalog } from './catalog.ts';
-import type { RestorePointHead } from './catalog.ts';
+import { RestorePointCatalog } from './restore-point-catalog.ts';
+import type { RestorePointHead } from './restore-point-catalog.ts';
 import { totalEntryBytes } from './manifest.ts';
-import { inParallel, isMissingOrDamaged } from './objects.ts';
-import type { ArchiveObjects } from './objects.ts';
+import { inParallel, isMissingOrDamaged } from './archive-objects.ts';
+import type { ArchiveObjects } from './archive-objects.ts';
 
 const STEP_BLOCKS = 256;
 

@@ -5,8 +5,8 @@ import { expect, test } from 'vitest';
 import { untilLoaded } from '../src/loading.ts';
 import { ExtentCache } from '../src/extent-cache.ts';
 import { addRangeToManifest } from '../src/manifest.ts';
-import { ObjectBuilder, ArchiveObjects } from '../src/objects.ts';
-import { ReachableObjects } from '../src/reachable.ts';
+import { ObjectBuilder, ArchiveObjects } from '../src/archive-objects.ts';
+import { ReachableObjects } from '../src/reachable-objects.ts';
 import { RemoteLogs } from '../src/remote-logs.ts';
 
 const MIB = 2 ** 20;

@@ -1,5 +1,5 @@
-import { RestorePointCatalog } from '#compiled/catalog';
-import { ArchiveObjects } from '#compiled/objects';
+import { RestorePointCatalog } from '#compiled/restore-point-catalog';
+import { ArchiveObjects } from '#compiled/archive-objects';
 import { restorePoint } from '@relevo/rpc/gen/client/backups';
 import { pointHead } from '@relevo/rpc/gen/cluster/archive-objects';
 import { SimulatedStore } from '@relevo/simulation/simulated-store';

@@ -9,7 +9,7 @@
  * The budgets add up to more than the heap, because most clusters need only one of them in full. A
  * budget shrinks, down to a minimum, when the other kinds of state leave too little memory.
  */
-import { rateLimitedLogger } from './limited-logger.ts';
+import { rateLimitedLogger } from './rate-limited-logger.ts';
 import type { Logger, Ports } from './ports.ts';
 
 export type StateKind =

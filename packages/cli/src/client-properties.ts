@@ -2,7 +2,7 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
-import { decodeTextFile } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/text-files';
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
 import { mirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import type { MirrorRegistry, MirrorSource, MirrorTls } from '@relevo/rpc/gen/client/mirrors';

@@ -23,7 +23,7 @@ import { ApiError } from '@relevo/base/errors';
 import { parseHostPort } from '@relevo/base/host-port';
 import { RpcError } from '@relevo/base/ports';
 import { AmbiguityError } from '@relevo/base/quantities';
-import { EncodingError } from '@relevo/base/saved-text';
+import { EncodingError } from '@relevo/base/text-files';
 import { isDestructive } from './destructive-commands.ts';
 import { CommandError, EXIT, usageError, type ExitCode } from './exit-codes.ts';
 import { DEFAULT_BOOTSTRAP, applyProfile, chosenProfile } from './profiles.ts';

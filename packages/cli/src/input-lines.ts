@@ -13,7 +13,7 @@ import {
   plainText,
   detectUtf16WithoutBom,
   type Encoding,
-} from '@relevo/base/saved-text';
+} from '@relevo/base/text-files';
 import { CommandError } from './exit-codes.ts';
 import { LineSplitter } from './lines.ts';
 

@@ -13,8 +13,8 @@ import { mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'no
 import { dirname, join } from 'node:path';
 import type { Command, Option } from 'commander';
 import { messageOf } from '@relevo/base/errors';
-import { closestSpelling } from '@relevo/base/nearest';
-import { decodeTextFile } from '@relevo/base/saved-text';
+import { closestSpelling } from '@relevo/base/closest-spelling';
+import { decodeTextFile } from '@relevo/base/text-files';
 import { CommandError, EXIT, usageError } from './exit-codes.ts';
 import { isCredentialOption, type CredentialSettings } from './security/credential-options.ts';
 import type { Environment } from './style.ts';

@@ -1,8 +1,8 @@
 /** From facts to findings: a healthy cluster, and the finding for each problem. */
 import type { AddressFacts, ClusterFacts, ClockSample } from '#compiled/doctor/facts';
 import { overallStatus, type Finding } from '#compiled/doctor/findings';
-import { runChecks } from '#compiled/doctor/judge';
-import { estimateClockSkew } from '#compiled/doctor/judge-nodes';
+import { runChecks } from '#compiled/doctor/checks';
+import { estimateClockSkew } from '#compiled/doctor/check-nodes';
 import { parseHostPort } from '#compiled/doctor/reach';
 import { describeArchiveResponse, topicArchive } from '@relevo/rpc/gen/client/backups';
 import { nodeDescription, type NodeDescription } from '@relevo/rpc/gen/client/metadata';

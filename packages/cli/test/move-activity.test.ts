@@ -1,6 +1,6 @@
 /** What `cluster status` and `doctor` say when a question about moves fails. */
 import { RpcError } from '@relevo/base/ports';
-import { checkMoves } from '#compiled/doctor/judge-moves';
+import { checkMoves } from '#compiled/doctor/check-moves';
 import { moveActivityLines, fetchMoveActivity } from '#compiled/moves/activity';
 import { RelevoError } from '@relevo/client';
 import { listMovesResponse } from '@relevo/rpc/gen/client/moves';

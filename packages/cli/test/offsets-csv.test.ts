@@ -2,7 +2,7 @@
 import { parse } from 'csv-parse/sync';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { decodeTextFile } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/text-files';
 import { csvLine, parseOffsets } from '#compiled/group/offsets-csv';
 
 const awkward = fc.constantFrom(...Array.from('\'"=+-@,;|# \t\r\n\0\\\uFEFF\u00A0＝a1'));

@@ -15,7 +15,7 @@
  */
 import { errorCodeOf, messageOf } from '@relevo/base/errors';
 import { nodeName } from '@relevo/base/ids';
-import { closestSpelling } from '@relevo/base/nearest';
+import { closestSpelling } from '@relevo/base/closest-spelling';
 import type { TimerHandle } from '@relevo/base/ports';
 import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
 import { MetadataService, getNodeRequest } from '@relevo/rpc/gen/client/metadata';
@@ -40,8 +40,8 @@ import { MetadataWatch } from './metadata-watch.ts';
 import { RollbackCheck } from './rollback-check.ts';
 import { withTimeoutAndSignal, deferred, onAbort, sleepUnlessAborted } from './waiting.ts';
 import type { Deferred } from './waiting.ts';
-import { StaleWatchCheck } from './watch-check.ts';
-import type { Doubt } from './watch-check.ts';
+import { StaleWatchCheck } from './stale-watch-check.ts';
+import type { Doubt } from './stale-watch-check.ts';
 
 /** The minimum time between two metadata refreshes. After a slow refresh, the client waits longer. */
 const REFRESH_INTERVAL_MS = 100;

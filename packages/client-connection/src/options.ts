@@ -3,7 +3,7 @@
  * can catch the error. Each check throws INVALID_ARGUMENT with the name, the value and what is allowed.
  */
 import { inspect } from 'node:util';
-import { closestSpelling } from '@relevo/base/nearest';
+import { closestSpelling } from '@relevo/base/closest-spelling';
 import { RelevoError } from './errors.ts';
 import { unknownOptionHint } from './foreign-names.ts';
 

@@ -60,8 +60,8 @@ export {
   memberOf,
   noteParseOrigin,
   parseOriginOf,
-} from '@relevo/schema/json/readings';
-export type { ParseOrigin } from '@relevo/schema/json/readings';
+} from '@relevo/schema/json/parse-origins';
+export type { ParseOrigin } from '@relevo/schema/json/parse-origins';
 export {
   firstKeySchemaMetadata,
   hasAmbiguousKeyEncoding,

@@ -2,7 +2,7 @@
 import { assert } from '@relevo/base/assert';
 import { RpcError } from '@relevo/base/ports';
 import type { Method } from '@relevo/base/ports';
-import { retryWhileTransient } from '@relevo/domain/passing-states';
+import { retryWhileTransient } from '@relevo/domain/transient-errors';
 import * as wire from '@relevo/rpc/gen/client/mirrors';
 import { CallFailure } from '@relevo/client-connection/any-broker';
 import type { ClientPorts } from '@relevo/client-connection/client-ports';

@@ -26,7 +26,7 @@ import { Subjects } from './views/registry/subjects.tsx';
 import { Security } from './views/security/security.tsx';
 import { Application } from './views/streams/application.tsx';
 import { Applications } from './views/streams/applications.tsx';
-import { RecordTrace } from './views/topics/fate.tsx';
+import { RecordTrace } from './views/topics/record-trace.tsx';
 import { Topic } from './views/topics/topic.tsx';
 import { Topics } from './views/topics/topics.tsx';
 import { Transactions } from './views/transactions/transactions.tsx';

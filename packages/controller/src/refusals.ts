@@ -1,7 +1,7 @@
 /** Validation helpers that several controller commands share. */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
-import { closestSpelling } from '@relevo/base/nearest';
+import { closestSpelling } from '@relevo/base/closest-spelling';
 import type { ClusterImage, LiveTopic } from './image.ts';
 
 /** Throws unless the broker is currently registered with the given broker epoch. */

@@ -3,7 +3,7 @@ import { uuidFromBytes } from '@relevo/base/ids';
 import { offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { expect, test } from 'vitest';
 import { SESSIONS_TOPIC, RETAINED_TOPIC, unpackEntry } from '../src/carried/entries.ts';
-import { MirroredStateBuilder } from '../src/carried/state-fold.ts';
+import { MirroredStateBuilder } from '../src/carried/mirrored-state-builder.ts';
 import { Outbox } from '../src/mqtt/outbox.ts';
 import { Table } from '../src/mqtt/table.ts';
 import { WillIndex } from '../src/mqtt/will-index.ts';

@@ -19,7 +19,7 @@ import type { Operation } from '@relevo/services/core/operations';
 import { checkCount } from '@relevo/services/core/request-limits';
 import type { GroupService } from './group-service.ts';
 import type { GroupStatus, GroupStatusCalculator } from './group-status.ts';
-import type { LogOffsetLookup } from './log-offsets.ts';
+import type { LogOffsetLookup } from './log-offset-lookup.ts';
 import { OffsetResetPlanner, checkResetPlans, explicitOffsets } from './reset-planner.ts';
 import type { NamedTopicPartitions, OffsetReset, ResetPartition } from './reset-planner.ts';
 

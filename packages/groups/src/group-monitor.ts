@@ -22,7 +22,7 @@ import { totalLag } from '@relevo/domain/group-lag';
 import { problemsOf } from '@relevo/domain/reader-report';
 import type { ReaderProblem, ReaderReport } from '@relevo/domain/reader-report';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
-import { MissedRecordsReporter } from './group-gaps.ts';
+import { MissedRecordsReporter } from './missed-records-reporter.ts';
 import type { GroupStatus, GroupStatusCalculator, PartitionStatus } from './group-status.ts';
 import type { LagHistory } from './lag-history.ts';
 

@@ -8,7 +8,7 @@
  * The lag is a difference of offsets. If some of them may hold no record, it is only an upper bound
  * (`maxLag`). Before the first commit, the broker does not know the member's position. Then the
  * upper bound is the whole log, and the time lag is the age of the first record that arrived after
- * the member got the partition (`first-arrivals.ts`).
+ * the member got the partition (`timestamp-offset-cache.ts`).
  */
 import { partitionName } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
@@ -25,10 +25,10 @@ import type {
 import type { BacklogTransaction } from '@relevo/node/peers/backlog-calls';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import { positionName } from './backlogs.ts';
-import type { BacklogClient, LogEnds, ReadPosition, UnreadRecord } from './backlogs.ts';
-import { TimestampOffsetCache } from './first-arrivals.ts';
-import type { LogOffsetLookup } from './log-offsets.ts';
+import { positionName } from './backlog-client.ts';
+import type { BacklogClient, LogEnds, ReadPosition, UnreadRecord } from './backlog-client.ts';
+import { TimestampOffsetCache } from './timestamp-offset-cache.ts';
+import type { LogOffsetLookup } from './log-offset-lookup.ts';
 
 /**
  * The most partitions whose time lag is looked up in one round. Each look-up reads a batch, to get

@@ -5,8 +5,8 @@ import { partitionName } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicPartitions } from '@relevo/coordination/groups/group-calls';
 import { checkCount } from '@relevo/services/core/request-limits';
-import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from './log-offsets.ts';
-import type { LogOffsetLookup } from './log-offsets.ts';
+import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from './log-offset-lookup.ts';
+import type { LogOffsetLookup } from './log-offset-lookup.ts';
 import { planOffsetReset } from './reset-plan.ts';
 import type { ExactOffset, LogBounds, ResetTarget } from './reset-plan.ts';
 

@@ -4,7 +4,7 @@ import type { Ports } from '@relevo/base/ports';
 import type { Relevo } from '@relevo/client';
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { BrokerCalls } from '@relevo/node/peers/broker-calls';
-import { legacyGroupCall } from '@relevo/node/peers/old-group-calls';
+import { legacyGroupCall } from '@relevo/node/peers/legacy-group-calls';
 import {
   GroupAdminService,
   groupSubscribe,

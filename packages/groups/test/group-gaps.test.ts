@@ -1,7 +1,7 @@
 /** Records that retention has deleted before a group had read them are reported to the operator. */
 import { World } from '@relevo/simulation/world';
 import type { LogLine } from '@relevo/simulation/world';
-import { MissedRecordsReporter } from '#compiled/group-gaps';
+import { MissedRecordsReporter } from '#compiled/missed-records-reporter';
 import type { GroupStatus } from '#compiled/group-status';
 import { expect, test } from 'vitest';
 

@@ -5,8 +5,8 @@ import type {
   PartitionDescription,
 } from '@relevo/coordination/groups/group-calls';
 import { fetchBacklogs } from '@relevo/node/peers/backlog-calls';
-import { BrokerConnections } from '@relevo/node/peers/connections';
-import { BacklogClient } from '#compiled/backlogs';
+import { BrokerConnections } from '@relevo/node/peers/broker-connections';
+import { BacklogClient } from '#compiled/backlog-client';
 import { GroupStatusCalculator } from '#compiled/group-status';
 import type { PartitionStatus } from '#compiled/group-status';
 import { planOffsetReset } from '#compiled/reset-plan';

@@ -5,7 +5,7 @@
  * `valueEncoding` says so. Other JSON is stored as its source text. Headers may be given as an
  * object, and the timestamp as a date with a time zone.
  */
-import { closestSpelling } from '@relevo/base/nearest';
+import { closestSpelling } from '@relevo/base/closest-spelling';
 import { lazyRawMembers } from './json-text.ts';
 import { parseTime } from './time.ts';
 

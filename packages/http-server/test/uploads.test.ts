@@ -1,6 +1,6 @@
 import { NO_CLIENT } from '@relevo/base/thread-budget';
-import { ProducerBackpressure } from '@relevo/services/core/producer-gate';
-import { UploadLimiter } from '#compiled/door/uploads';
+import { ProducerBackpressure } from '@relevo/services/core/producer-backpressure';
+import { UploadLimiter } from '#compiled/door/upload-limiter';
 import { expect, onTestFinished, test, vi } from 'vitest';
 
 function start() {

@@ -6,7 +6,7 @@ import { ANONYMOUS } from '@relevo/base/ports';
 import type { LogFields, Logger } from '@relevo/base/ports';
 import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
 import type { Caller } from '@relevo/services/core/caller';
-import type { PausableProducer } from '@relevo/services/core/producer-gate';
+import type { PausableProducer } from '@relevo/services/core/producer-backpressure';
 import type { ClientLogin } from './client-login.ts';
 import { apiNameOf } from './door-metrics.ts';
 import { truncateMessage, wireErrorOf } from './error-numbers.ts';

@@ -2,7 +2,7 @@
 import type { Action } from '@relevo/base/rights';
 import { actionNumber } from '@relevo/kafka-protocol/acl-bindings';
 import type { Caller } from '@relevo/services/core/caller';
-import type { TopicMetadataService } from '@relevo/services/core/topics';
+import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 
 const OF_ALL = ['describe', 'describeConfigs', 'alterConfigs'] as const;
 const ACTIONS: Readonly<Record<'topic' | 'cluster' | 'group', readonly Action[]>> = {

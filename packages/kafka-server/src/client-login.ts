@@ -19,11 +19,11 @@ import {
 } from '@relevo/kafka-protocol/gen/apis';
 import { userOf } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
-import { authenticationError } from '@relevo/services/security/logins';
-import type { UnauthenticatedClient } from '@relevo/services/security/logins';
+import { authenticationError } from '@relevo/services/security/authenticator';
+import type { UnauthenticatedClient } from '@relevo/services/security/authenticator';
 import { beginSasl } from '@relevo/services/security/sasl';
 import type { SaslDeps, SaslStep } from '@relevo/services/security/sasl';
-import type { Login, AuthSession, AuthSessions } from '@relevo/services/security/sessions';
+import type { Login, AuthSession, AuthSessions } from '@relevo/services/security/auth-sessions';
 
 export const LOGIN_APIS: ReadonlySet<number> = new Set([
   ApiVersionsApi.key,

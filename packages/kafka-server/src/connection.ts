@@ -41,13 +41,13 @@ import { canonicalHost } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
-import type { PausableProducer } from '@relevo/services/core/producer-gate';
-import { LOGIN_BYTES_MAX } from '@relevo/services/security/logins';
+import type { PausableProducer } from '@relevo/services/core/producer-backpressure';
+import { LOGIN_BYTES_MAX } from '@relevo/services/security/authenticator';
 import { MESSAGE_BYTES_MAX, kafkaCaller } from './api.ts';
 import type { Endpoint, KafkaApi, KafkaCall, KafkaClient } from './api.ts';
 import { unsupportedApiVersions } from './apis/18-api-versions.ts';
-import { SMALL_REQUEST_BYTES } from './arrivals.ts';
-import type { ReceiveMemory, ReceivingConnection } from './arrivals.ts';
+import { SMALL_REQUEST_BYTES } from './receive-memory.ts';
+import type { ReceiveMemory, ReceivingConnection } from './receive-memory.ts';
 import { ClientLogin, LOGIN_APIS } from './client-login.ts';
 import type { ClientLoginDeps, ClientLoginOptions } from './client-login.ts';
 import { ClientThrottle, waitsForQuota } from './client-throttle.ts';
@@ -55,7 +55,7 @@ import type { ClientThrottleDeps } from './client-throttle.ts';
 import { apiNameOf } from './door-metrics.ts';
 import type { KafkaApiMetrics } from './door-metrics.ts';
 import { kafkaErrorCode } from './error-numbers.ts';
-import { ListOffsetsBurst } from './offset-burst.ts';
+import { ListOffsetsBurst } from './list-offsets-burst.ts';
 import {
   wrongProtocolMessage,
   unsupportedApiMessage,

@@ -4,7 +4,11 @@ import type { HostPort } from '@relevo/base/host-port';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Caller } from '@relevo/services/core/caller';
-import type { Broker, PartitionAddress, TopicMetadataService } from '@relevo/services/core/topics';
+import type {
+  Broker,
+  PartitionAddress,
+  TopicMetadataService,
+} from '@relevo/services/core/topic-metadata-service';
 import type { Endpoint, KafkaClient } from './api.ts';
 
 export interface BrokerEndpointsDeps {

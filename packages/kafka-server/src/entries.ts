@@ -3,14 +3,14 @@ import { defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import type { Logger, TimerHandle, Timers } from '@relevo/base/ports';
 import type { Caller } from '@relevo/services/core/caller';
-import type { ReadRefusal } from '@relevo/services/core/offsets';
+import type { ReadRefusal } from '@relevo/services/core/offset-service';
 import { checkCount } from '@relevo/services/core/request-limits';
 import { defineApi } from './api.ts';
 import type { KafkaApi, KafkaCall, ApiMessageTypes } from './api.ts';
 import { kafkaErrorCode, wireErrorOf } from './error-numbers.ts';
 import type { WireError } from './error-numbers.ts';
-import { processInSlices } from './in-parts.ts';
-import type { SlicedWorkDeps } from './in-parts.ts';
+import { processInSlices } from './in-slices.ts';
+import type { SlicedWorkDeps } from './in-slices.ts';
 import { errorCodeForTopicName } from './topic-names.ts';
 
 /** Limit for the entries, such as topics to create, in one request. */

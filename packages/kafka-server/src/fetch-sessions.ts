@@ -14,8 +14,8 @@ import type { ErrorCode } from '@relevo/base/errors';
 import type { Clock, Random } from '@relevo/base/ports';
 import type { StateBudgets } from '@relevo/base/state-budgets';
 import type { FetchPartition, FetchRequest } from '@relevo/kafka-protocol/gen/fetch-request';
-import type { FetchTarget } from '@relevo/services/core/fetches';
-import type { TopicMetadataService } from '@relevo/services/core/topics';
+import type { FetchTarget } from '@relevo/services/core/fetch-request-handler';
+import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 
 /**
  * Limit for cached fetch sessions. It is Kafka's default for

@@ -12,7 +12,7 @@ import type { ClientGroupCall } from '@relevo/groups/group-rules';
 import { clientIdentityOf } from '@relevo/groups/group-service';
 import type { GroupService } from '@relevo/groups/group-service';
 import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
-import type { TopicMetadataService } from '@relevo/services/core/topics';
+import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import { defineApi } from './api.ts';
 import type { KafkaApi, KafkaCall } from './api.ts';
 import type { WireError } from './error-numbers.ts';

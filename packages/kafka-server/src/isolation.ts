@@ -1,4 +1,4 @@
-import type { ReadIsolation } from '@relevo/services/core/fetches';
+import type { ReadIsolation } from '@relevo/services/core/fetch-request-handler';
 
 const READ_UNCOMMITTED = 0;
 

@@ -7,7 +7,7 @@ import { usesDialedHost } from '@relevo/node/config/kafka-config';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { ShareSessions } from '@relevo/queues/services/share-sessions';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
-import type { RequestRouter } from '@relevo/services/core/routing';
+import type { RequestRouter } from '@relevo/services/core/request-router';
 import type { TransactionServices } from '@relevo/transactions/services/create-transaction-services';
 import type { ApiDeps } from './api-deps.ts';
 import type { KafkaApi } from './api.ts';

@@ -1,6 +1,6 @@
 /** Partitions of a topic as clients of the Kafka protocol see them. */
 import { NO_BROKER } from '@relevo/base/ids';
-import type { TopicPartition } from '@relevo/services/core/topics';
+import type { TopicPartition } from '@relevo/services/core/topic-metadata-service';
 import type { Endpoint, KafkaClient } from './api.ts';
 import type { BrokerEndpoints } from './endpoints.ts';
 import { kafkaErrorCode } from './error-numbers.ts';

@@ -1,5 +1,5 @@
 /** How a leader must treat the batches of Kafka's producers. */
-import type { ProducerRules } from '@relevo/services/core/produces';
+import type { ProducerRules } from '@relevo/services/core/produce-request-handler';
 
 export const KAFKA_PRODUCER: ProducerRules = {
   kind: 'kafka',

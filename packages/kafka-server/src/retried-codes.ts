@@ -6,7 +6,7 @@
 import { ERRORS, errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import { isFrozenTopicError } from '@relevo/controller/topics/topic-state';
-import type { Refusal } from '@relevo/services/core/topics';
+import type { Refusal } from '@relevo/services/core/topic-metadata-service';
 import { kafkaErrorCode } from './error-numbers.ts';
 
 type RequestKind =

@@ -5,7 +5,7 @@
 import { errorCodeOf } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { TransactionServices } from '@relevo/transactions/services/create-transaction-services';
-import type { ForwardingMode } from '@relevo/transactions/services/transactions';
+import type { ForwardingMode } from '@relevo/transactions/services/transaction-service';
 import type { KafkaCall } from './api.ts';
 import type { EntriesDeps } from './entries.ts';
 import { kafkaErrorCode } from './error-numbers.ts';

@@ -11,7 +11,7 @@ import type { JoinGroupRequest } from '@relevo/kafka-protocol/gen/join-group-req
 import type { OffsetCommitRequest } from '@relevo/kafka-protocol/gen/offset-commit-request';
 import { MalformedMessage } from '@relevo/kafka-protocol/versioned';
 import { NO_TIMESTAMP, maxTimestampAt } from '@relevo/record/batch-header';
-import type { EmptyBatchPolicy } from '@relevo/services/core/fetches';
+import type { EmptyBatchPolicy } from '@relevo/services/core/fetch-request-handler';
 import type { KafkaCall } from './api.ts';
 import { kafkaErrorCode } from './error-numbers.ts';
 
@@ -25,7 +25,7 @@ export const WORKAROUNDS = {
    * so the broker ends that Fetch early. See `connection.ts`.
    */
   interrupted_fetch: { clients: 'librdkafka 2.16', upstream: undefined },
-  /** A consumer of thousands of partitions starts slowly if ListOffsets is answered at once. See `offset-burst.ts`. */
+  /** A consumer of thousands of partitions starts slowly if ListOffsets is answered at once. See `list-offsets-burst.ts`. */
   offset_burst: { clients: 'librdkafka 2.16', upstream: undefined },
   /** After OUT_OF_ORDER_SEQUENCE_NUMBER, the producer can write duplicates. See `sequence-gaps.ts`. */
   sequence_gap: { clients: 'librdkafka 2.16', upstream: undefined },

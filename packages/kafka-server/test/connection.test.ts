@@ -19,11 +19,11 @@ import {
 import type { HeartbeatResponse } from '@relevo/kafka-protocol/gen/heartbeat-response';
 import { AccessControl } from '@relevo/services/core/access';
 import { createFetchBudget } from '@relevo/services/core/fetch-budget';
-import { ProduceRequestHandler } from '@relevo/services/core/produces';
+import { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { MESSAGE_BYTES_MAX, defineApiWithCallback } from '#compiled/api';
 import type { KafkaApi, Respond } from '#compiled/api';
-import { RECEIVE_MEMORY_BYTES_MAX, ReceiveMemory } from '#compiled/arrivals';
+import { RECEIVE_MEMORY_BYTES_MAX, ReceiveMemory } from '#compiled/receive-memory';
 import { KafkaConnection } from '#compiled/connection';
 import { expect, test } from 'vitest';
 import { PLAINTEXT, withoutSecurity } from './without-security.ts';

@@ -30,7 +30,7 @@ import { World } from '@relevo/simulation/world';
 import { defineApiWithCallback } from '#compiled/api';
 import type { KafkaApi, KafkaCall, Respond } from '#compiled/api';
 import { apiVersions } from '#compiled/apis/18-api-versions';
-import { ReceiveMemory } from '#compiled/arrivals';
+import { ReceiveMemory } from '#compiled/receive-memory';
 import { KafkaConnection } from '#compiled/connection';
 import { PLAINTEXT, withoutSecurity } from './without-security.ts';
 

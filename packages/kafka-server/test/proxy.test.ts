@@ -35,7 +35,7 @@ import {
 import type { ProduceResponse } from '@relevo/kafka-protocol/gen/produce-response';
 import { AccessControl, INTERNAL_CALLER } from '@relevo/services/core/access';
 import { createFetchBudget } from '@relevo/services/core/fetch-budget';
-import { RequestRouter } from '@relevo/services/core/routing';
+import { RequestRouter } from '@relevo/services/core/request-router';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { defineApiWithCallback } from '#compiled/api';
 import type { KafkaApi, KafkaCall, KafkaClient } from '#compiled/api';

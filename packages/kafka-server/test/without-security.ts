@@ -5,9 +5,9 @@ import { listenerSecurityOf } from '@relevo/node/config/listener-security';
 import { resolveConfig } from '@relevo/node/config/node-config';
 import { PromMetrics } from '@relevo/runtime/metrics';
 import { AccessControl } from '@relevo/services/core/access';
-import { Authenticator } from '@relevo/services/security/logins';
+import { Authenticator } from '@relevo/services/security/authenticator';
 import { ClientQuotas } from '@relevo/services/security/quotas';
-import { AuthSessions } from '@relevo/services/security/sessions';
+import { AuthSessions } from '@relevo/services/security/auth-sessions';
 import { ClientWorkarounds } from '#compiled/workarounds';
 
 const config = resolveConfig({

@@ -7,7 +7,7 @@ import type { Offset } from '@relevo/base/ids';
 import { utf8Decode } from '@relevo/base/bytes';
 import { DiskError } from '@relevo/base/ports';
 import type { Disk } from '@relevo/base/ports';
-import { requiredOffsetRange } from '#compiled/recovery/known-extent';
+import { requiredOffsetRange } from '#compiled/recovery/required-range';
 import type { LogConfig } from '#compiled/files/log-config';
 import type { PartitionLogOptions } from '#compiled/segment/log-types';
 import type { PartitionLog } from '#compiled/partition/partition-log';

@@ -4,7 +4,7 @@
  */
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { requiredOffsetRange } from '#compiled/recovery/known-extent';
+import { requiredOffsetRange } from '#compiled/recovery/required-range';
 import { bytesEqual } from '@relevo/base/bytes';
 import type { LogConfig } from '#compiled/files/log-config';
 import type { PartitionLogOptions } from '#compiled/segment/log-types';

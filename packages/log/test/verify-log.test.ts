@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import { encodeCheckpoint } from '#compiled/files/checkpoint-file';
-import { requiredOffsetRange } from '#compiled/recovery/known-extent';
+import { requiredOffsetRange } from '#compiled/recovery/required-range';
 import { requiredOffsetRangeOf, verifyLog } from '#compiled/tools/verify-log';
-import type { RequiredOffsetRange } from '#compiled/recovery/known-extent';
+import type { RequiredOffsetRange } from '#compiled/recovery/required-range';
 import type { LogReport } from '#compiled/tools/verify-log';
 import { crc32c } from '@relevo/record/crc32c';
 import type { SimulatedDisk } from '@relevo/simulation/simulated-disk';

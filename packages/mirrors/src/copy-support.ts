@@ -1,8 +1,8 @@
 /** Helpers shared by the code that mirrors group offsets, schemas and ACLs. */
 import { ApiError } from '@relevo/base/errors';
-import { problemTextOf } from '@relevo/domain/passing-states';
+import { problemTextOf } from '@relevo/domain/transient-errors';
 import type { Caller, MirrorCallerFactory } from './broker-services.ts';
-import type { MirrorLink } from './link.ts';
+import type { MirrorLink } from './mirror-link.ts';
 
 const SHOWN_MAX = 10;
 

@@ -1,17 +1,17 @@
 /** Creates the broker's components that run mirrors and serve the admin operations on them. */
-import { AclSync } from './acl-copy.ts';
-import type { AclSyncDeps } from './acl-copy.ts';
-import { GroupOffsetSync } from './group-offsets.ts';
-import type { GroupOffsetSyncDeps } from './group-offsets.ts';
-import { MirrorMetadataWriter } from './metadata-changes.ts';
+import { AclSync } from './acl-sync.ts';
+import type { AclSyncDeps } from './acl-sync.ts';
+import { GroupOffsetSync } from './group-offset-sync.ts';
+import type { GroupOffsetSyncDeps } from './group-offset-sync.ts';
+import { MirrorMetadataWriter } from './mirror-metadata-writer.ts';
 import { MirrorHost } from './mirror-host.ts';
 import type { MirrorHostDeps } from './mirror-host.ts';
 import { MirrorAdmin } from './mirrors.ts';
 import type { MirrorAdminDeps } from './mirrors.ts';
-import { FailoverPointServer } from './moments/source-moments.ts';
-import type { FailoverPointServerDeps } from './moments/source-moments.ts';
-import { SchemaSync } from './schema-copy.ts';
-import type { SchemaSyncDeps } from './schema-copy.ts';
+import { FailoverPointServer } from './moments/failover-point-server.ts';
+import type { FailoverPointServerDeps } from './moments/failover-point-server.ts';
+import { SchemaSync } from './schema-sync.ts';
+import type { SchemaSyncDeps } from './schema-sync.ts';
 import { StateImport } from './state/state-import.ts';
 
 export type { MirrorAdmin, FailoverPointServer };

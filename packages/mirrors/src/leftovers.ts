@@ -4,7 +4,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import { partitionName } from '@relevo/base/ids';
-import { STRANDED_PREFIX } from '@relevo/domain/saved-topics';
+import { STRANDED_PREFIX } from '@relevo/domain/stranded-topics';
 import type { ClusterImage } from '@relevo/controller/image';
 import {
   checkpointOf,
@@ -16,8 +16,8 @@ import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirror
 import { timelineOf } from '@relevo/controller/metadata/topic-image';
 import type { MirrorProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { DescribedTopic } from '@relevo/rpc/gen/cluster/mirror-source';
-import type { GroupOffsetSync, SourceGroup } from './group-offsets.ts';
-import type { MirrorLink } from './link.ts';
+import type { GroupOffsetSync, SourceGroup } from './group-offset-sync.ts';
+import type { MirrorLink } from './mirror-link.ts';
 import { describeAtSource } from './moments/ask-source.ts';
 import { fetchSourceOffsets, selectedTopics } from './source-topics.ts';
 import type { SourceMetadata } from './source/source.ts';

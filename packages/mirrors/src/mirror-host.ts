@@ -12,7 +12,7 @@ import type { HostedPartition } from '@relevo/replicas/partition-io';
 import { MirrorPeersService as methods } from '@relevo/rpc/gen/cluster/mirror-peers';
 import { saveStrandedRoute } from './handover/stranded-records.ts';
 import { registerMirrorMetrics } from './mirror-metrics.ts';
-import type { FailoverPointServer } from './moments/source-moments.ts';
+import type { FailoverPointServer } from './moments/failover-point-server.ts';
 import { PartitionCopy } from './partition-copy.ts';
 import type { PartitionCopyDeps } from './partition-copy.ts';
 import { RunningMirror } from './running-mirror.ts';

@@ -4,7 +4,7 @@
 import type { Ports } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';
 import { totalOffsetCount } from './leftovers.ts';
-import { isPaused } from './link.ts';
+import { isPaused } from './mirror-link.ts';
 import type { RunningMirror } from './running-mirror.ts';
 
 export function registerMirrorMetrics(

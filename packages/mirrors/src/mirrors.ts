@@ -14,7 +14,7 @@ import {
 } from '@relevo/controller/mirrors/mirror-rules';
 import { awaitsRewind, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry, MirroredTopic } from '@relevo/controller/parts/mirrors';
-import { retryWhileTransient } from '@relevo/domain/passing-states';
+import { retryWhileTransient } from '@relevo/domain/transient-errors';
 import type * as api from '@relevo/rpc/gen/client/mirrors';
 import { topicEnds } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { Access, Caller, ImageWaits, MetadataFreshness } from './broker-services.ts';
@@ -29,11 +29,11 @@ import {
   stopReasonOf,
   unmatchedPatterns,
   haltReason,
-} from './link.ts';
+} from './mirror-link.ts';
 import { decodeMirrorDefinition, encodeMirrorDefinition } from './mirror-definitions.ts';
 import type { MirrorHost } from './mirror-host.ts';
-import { checkNoBlockers, planMirrorDefinition, planPromotion } from './plans.ts';
-import type { MirrorPlansDeps } from './plans.ts';
+import { checkNoBlockers, planMirrorDefinition, planPromotion } from './mirror-plans.ts';
+import type { MirrorPlansDeps } from './mirror-plans.ts';
 import { fetchSourceOffsets, selectedTopics, unusableTopicReason } from './source-topics.ts';
 import { SourceError } from './source/source.ts';
 import type { SourceMetadata } from './source/source.ts';

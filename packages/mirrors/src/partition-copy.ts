@@ -14,7 +14,7 @@ import { awaitsRewind, checkpointOf, followsSource } from '@relevo/controller/pa
 import type { MirrorCheckpoint, MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { topicSettings } from '@relevo/controller/settings/topic-config';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
-import { markTransient, problemTextOf } from '@relevo/domain/passing-states';
+import { markTransient, problemTextOf } from '@relevo/domain/transient-errors';
 import { baseOffsetAt } from '@relevo/record/batch-header';
 import type {
   AppendOutcome,
@@ -26,8 +26,8 @@ import type {
   PartitionIo,
 } from '@relevo/replicas/partition-io';
 import type { PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
-import type { MirrorMetadataWriter } from './metadata-changes.ts';
-import { CopyStop, MirroredAppend, divergenceMessage } from './mirrored-run.ts';
+import type { MirrorMetadataWriter } from './mirror-metadata-writer.ts';
+import { CopyStop, MirroredAppend, divergenceMessage } from './mirrored-append.ts';
 import { batchesDiffer } from './same-batch.ts';
 import type { SourcePosition, SourceFetchResult } from './source/source.ts';
 

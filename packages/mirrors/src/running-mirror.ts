@@ -7,22 +7,22 @@ import type { BrokerId, Uuid } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
 import { followsSource } from '@relevo/controller/parts/mirrors';
 import type { MirrorEntry } from '@relevo/controller/parts/mirrors';
-import { problemTextOf } from '@relevo/domain/passing-states';
+import { problemTextOf } from '@relevo/domain/transient-errors';
 import {
   MirrorPeersService as methods,
   mirrorProgress,
 } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { MirrorProgress, PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import type { BrokerCalls } from './broker-services.ts';
-import { MirrorCoordinator } from './coordinator.ts';
-import type { MirrorCoordinatorDeps, MirrorSyncOutcome } from './coordinator.ts';
-import { MirrorFetcher } from './fetcher.ts';
-import { mirrorCoordinatorId, openMirrorLink } from './link.ts';
-import type { MirrorLink } from './link.ts';
+import { MirrorCoordinator } from './mirror-coordinator.ts';
+import type { MirrorCoordinatorDeps, MirrorSyncOutcome } from './mirror-coordinator.ts';
+import { MirrorFetcher } from './mirror-fetcher.ts';
+import { mirrorCoordinatorId, openMirrorLink } from './mirror-link.ts';
+import type { MirrorLink } from './mirror-link.ts';
 import { decodeMirrorDefinition } from './mirror-definitions.ts';
 import type { PartitionCopy } from './partition-copy.ts';
-import type { SchemaSync } from './schema-copy.ts';
-import { SchemaSyncScheduler } from './schema-rounds.ts';
+import type { SchemaSync } from './schema-sync.ts';
+import { SchemaSyncScheduler } from './schema-sync-scheduler.ts';
 import { partitionLag } from './status.ts';
 import type { MirrorClusterProgress } from './status.ts';
 import type { BatchRewriteDeps } from './storable-batches.ts';

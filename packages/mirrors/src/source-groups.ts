@@ -1,7 +1,7 @@
 /** Lists the consumer groups of a mirror's source cluster, and fetches their committed offsets. */
 import { errorCodeOf } from '@relevo/base/errors';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
-import { markTransient, withRetryAdvice } from '@relevo/domain/passing-states';
+import { markTransient, withRetryAdvice } from '@relevo/domain/transient-errors';
 import {
   DescribeGroupsApi,
   FindCoordinatorApi,
@@ -16,7 +16,7 @@ import {
   offsetFetchRequest,
 } from '@relevo/kafka-protocol/gen/offset-fetch-request';
 import { groupBy, tryEach } from './copy-support.ts';
-import type { MirrorLink } from './link.ts';
+import type { MirrorLink } from './mirror-link.ts';
 import { isPermanentOffset } from './permanent-offsets.ts';
 import { SourceError } from './source/source.ts';
 

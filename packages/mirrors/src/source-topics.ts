@@ -4,12 +4,12 @@ import { ZERO_UUID } from '@relevo/base/ids';
 import { FOLLOWED_SETTINGS, PINNED_SETTINGS } from '@relevo/controller/mirrors/mirror-rules';
 import { checkTopicSetting, describeTopicSettings } from '@relevo/controller/settings/topic-config';
 import { FROZEN_SETTING } from '@relevo/controller/topics/topic-state';
-import { withRetryAdvice } from '@relevo/domain/passing-states';
+import { withRetryAdvice } from '@relevo/domain/transient-errors';
 import { CONTEXT_SETTING, parseContextSetting } from '@relevo/domain/schema-contexts';
 import { DescribeConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import { describeConfigsRequest } from '@relevo/kafka-protocol/gen/describe-configs-request';
 import type { DescribeConfigsResult } from '@relevo/kafka-protocol/gen/describe-configs-response';
-import type { MirrorLink } from './link.ts';
+import type { MirrorLink } from './mirror-link.ts';
 import { SourceError } from './source/source.ts';
 import type {
   SourceCluster,

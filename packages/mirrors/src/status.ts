@@ -9,7 +9,7 @@ import type {
   MirrorEntry,
   MirroredTopic,
 } from '@relevo/controller/parts/mirrors';
-import { markTransient } from '@relevo/domain/passing-states';
+import { markTransient } from '@relevo/domain/transient-errors';
 import type {
   MirrorStatus,
   MirroredPartitionStatus,
@@ -20,8 +20,8 @@ import type {
 import type { MirrorProgress, PartitionProgress } from '@relevo/rpc/gen/cluster/mirror-peers';
 import { abridgedList, formatFinding } from './copy-support.ts';
 import { formatOffsetCount } from './leftovers.ts';
-import { isPaused, resyncAdvice } from './link.ts';
-import type { MirrorLink } from './link.ts';
+import { isPaused, resyncAdvice } from './mirror-link.ts';
+import type { MirrorLink } from './mirror-link.ts';
 import { decodeMirrorDefinition, redactedDefinition } from './mirror-definitions.ts';
 
 export interface MirrorClusterProgress {

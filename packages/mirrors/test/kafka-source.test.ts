@@ -13,7 +13,7 @@ import type { MirrorSource } from '@relevo/rpc/gen/client/mirrors';
 import { signForMsk } from '@relevo/runtime/msk-signer';
 import { World } from '@relevo/simulation/world';
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { AclSync } from '#compiled/acl-copy';
+import { AclSync } from '#compiled/acl-sync';
 import { redactedDefinition } from '#compiled/mirror-definitions';
 import { KafkaSource } from '#compiled/source/kafka-source';
 

@@ -1,7 +1,7 @@
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
-import { SchemaSyncScheduler } from '#compiled/schema-rounds';
+import { SchemaSyncScheduler } from '#compiled/schema-sync-scheduler';
 
 test('the last fraction of a pause between rounds is no busy wait', async () => {
   const world = new World({ seed: 1 });

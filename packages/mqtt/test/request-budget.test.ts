@@ -1,4 +1,4 @@
-import { ProducerBackpressure } from '@relevo/services/core/producer-gate';
+import { ProducerBackpressure } from '@relevo/services/core/producer-backpressure';
 import { RequestBudget } from '#compiled/door/request-budget';
 import { expect, test } from 'vitest';
 

@@ -4,7 +4,7 @@
  *
  *     down ──something to send, and the back-off is over──▶ up ──it ends, or the peer is silent──▶ down
  */
-import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/distance';
+import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import type { Channel, Clock, Logger, MessageStream, Random, Transport } from '@relevo/base/ports';
@@ -16,7 +16,7 @@ import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import { bodyToWire, envelopeToWire } from './quorum-messages.ts';
 import type { NonSnapshotBody } from './quorum-messages.ts';
-import { isSnapshot, splitSnapshot } from './snapshot-pieces.ts';
+import { isSnapshot, splitSnapshot } from './snapshot-chunks.ts';
 
 /** If more bytes than this are queued, messages are dropped. */
 const QUEUE_BYTES_MAX = 32 * 2 ** 20;

@@ -17,10 +17,10 @@ import type {
 import type { Message } from '@relevo/raft/messages';
 import { RaftService, raftPeerReply } from '@relevo/rpc/gen/cluster/raft';
 import type { RaftMessage, RaftPeerReply } from '@relevo/rpc/gen/cluster/raft';
-import { rateLimitedLogger } from '@relevo/base/limited-logger';
+import { rateLimitedLogger } from '@relevo/base/rate-limited-logger';
 import { authenticatedNodeOf } from '@relevo/base/node-caller';
 import { MalformedMessage, messageFromWire } from './quorum-messages.ts';
-import { SnapshotAssembler } from './snapshot-pieces.ts';
+import { SnapshotAssembler } from './snapshot-chunks.ts';
 
 export interface PeerServiceOptions {
   readonly clusterId: string;

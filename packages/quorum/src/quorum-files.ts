@@ -43,7 +43,7 @@ export interface QuorumFilesOwner {
   readonly nodeId: BrokerId;
 }
 
-/** The proposed initial voters of a new cluster; see `introductions.ts`. */
+/** The proposed initial voters of a new cluster; see `voter-handshakes.ts`. */
 export interface BootstrapProposal {
   readonly members: readonly Member[];
   /** True once all these members have durably committed to this list, which founds the cluster. */

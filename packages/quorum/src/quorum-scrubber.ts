@@ -12,7 +12,7 @@ import type { Counter, Ports, TimerHandle } from '@relevo/base/ports';
 import { isDiskFullError } from './quorum-files.ts';
 import type { QuorumStorage } from './quorum-storage.ts';
 import type { QuorumScrubOptions } from './quorum-types.ts';
-import type { Snapshotter } from './snapshots.ts';
+import type { Snapshotter } from './snapshotter.ts';
 import { lacksDescriptors } from '@relevo/log/files/log-error';
 
 const PIECE_BYTES = 128 * 1024;

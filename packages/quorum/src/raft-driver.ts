@@ -18,12 +18,12 @@ import type { Ready, SoftState } from '@relevo/raft/ready';
 import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import { AddressBook } from './address-book.ts';
 import { validateRaftPayloads } from './content-check.ts';
-import { VoterHandshakes } from './introductions.ts';
-import { LeaderlessMonitor } from './leader-watch.ts';
-import { MembershipReconciler } from './member-upkeep.ts';
-import type { PeerIncarnations } from './peer-memory.ts';
+import { VoterHandshakes } from './voter-handshakes.ts';
+import { LeaderlessMonitor } from './leaderless-monitor.ts';
+import { MembershipReconciler } from './membership-reconciler.ts';
+import type { PeerIncarnations } from './peer-incarnations.ts';
 import { PeerService } from './peer-service.ts';
-import { RaftPeers } from './peers.ts';
+import { RaftPeers } from './raft-peers.ts';
 import { QuorumMetrics } from './quorum-metrics.ts';
 import { QuorumScrubber } from './quorum-scrubber.ts';
 import type { QuorumStorage } from './quorum-storage.ts';
@@ -43,10 +43,10 @@ import type {
 import { ReadyWriter } from './ready-writer.ts';
 import { raftRefusalError } from './refusals.ts';
 import type { RaftRefusal } from './refusals.ts';
-import { Snapshotter } from './snapshots.ts';
-import { TermGrowthLimiter } from './term-growth.ts';
+import { Snapshotter } from './snapshotter.ts';
+import { TermGrowthLimiter } from './term-growth-limiter.ts';
 import { Voter, openVoter } from './voter.ts';
-import { PendingRaftRequests } from './waiting-calls.ts';
+import { PendingRaftRequests } from './pending-raft-requests.ts';
 
 /** If a disk write takes longer than this, the Raft leader transfers its leadership to another voter. */
 const DISK_STALL_MS = 1500;

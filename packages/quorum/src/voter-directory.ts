@@ -13,7 +13,7 @@
  *
  * The number of starts is stored in both `DATA/quorum/last-start` and `DATA/quorum-voter`, which
  * reveals if only `DATA/quorum` was restored from a backup. If all of DATA was restored, the peers
- * notice that from the ids of the starts, which `last-start` lists too (see `introductions.ts`).
+ * notice that from the ids of the starts, which `last-start` lists too (see `voter-handshakes.ts`).
  *
  * `quorum-voter` is written before the node's first vote, so that a lost directory is not mistaken
  * for a new one. When a voter rejoins, the leader removes its old identity and adds the new one,

@@ -16,10 +16,10 @@ import type { Entry } from '@relevo/raft/messages';
 import type { ReplicaKey } from '@relevo/raft/replica-key';
 import type { RaftNode } from '@relevo/raft/raft-node';
 import type { HardState, Ready } from '@relevo/raft/ready';
-import type { HandshakeVoter, VoterCondition } from './introductions.ts';
-import { PeerIncarnations } from './peer-memory.ts';
+import type { HandshakeVoter, VoterCondition } from './voter-handshakes.ts';
+import { PeerIncarnations } from './peer-incarnations.ts';
 import type { QuorumStorageDeps, StoredQuorum } from './quorum-storage.ts';
-import { isTermNearMax } from './term-growth.ts';
+import { isTermNearMax } from './term-growth-limiter.ts';
 import { VoterDirectory } from './voter-directory.ts';
 import type { OpenedVoter } from './voter-directory.ts';
 

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { brokerId, uuid } from '@relevo/base/ids';
 import { makeIncarnation } from '@relevo/base/incarnation';
 import { SILENT_LOGGER } from '@relevo/base/ports';
-import { PeerIncarnations } from '#compiled/peer-memory';
+import { PeerIncarnations } from '#compiled/peer-incarnations';
 import { Prng } from '@relevo/simulation/prng';
 import { SimulatedDisk } from '@relevo/simulation/simulated-disk';
 

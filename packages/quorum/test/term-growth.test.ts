@@ -3,7 +3,7 @@ import { expect, onTestFinished, test, vi } from 'vitest';
 import type { Ports } from '@relevo/base/ports';
 import { RaftService } from '@relevo/rpc/gen/cluster/raft';
 import type { RaftMessage, RaftMessageBody } from '@relevo/rpc/gen/cluster/raft';
-import { TermGrowthLimiter } from '#compiled/term-growth';
+import { TermGrowthLimiter } from '#compiled/term-growth-limiter';
 import { QuorumWorld } from './quorum-world.ts';
 
 const DISK = 'AAAAAAAAAAAAAAAAAAAAAA';

@@ -11,7 +11,7 @@
  *
  * During a leader failover, a follower lets fetches wait instead: see `keepsClient`.
  */
-import type { ConnectLatencyDeps } from '@relevo/base/distance';
+import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
@@ -20,12 +20,12 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { ProducePurgatory } from '@relevo/replication/purgatory';
 import type { FollowerPosition } from '@relevo/rpc/gen/cluster/replication';
 import type { BrokerLease } from './lease.ts';
-import type { EndOfTurnQueue } from './loop-turn.ts';
+import type { EndOfTurnQueue } from './end-of-turn-queue.ts';
 import type { FollowerRole, Partition } from './partition.ts';
 import type { ReadOptions } from './partition-io.ts';
 import type { PartitionTable } from './partition-table.ts';
-import type { BackgroundWork } from './quiescence.ts';
-import type { PartitionWatchers } from './watchers.ts';
+import type { BackgroundWork } from './idle-replica-suspender.ts';
+import type { PartitionWatchers } from './partition-watchers.ts';
 
 /**
  * How often each follower rechecks whether it may serve fetches from clients. This catches changes

@@ -1,5 +1,5 @@
 /** The options and dependencies of `PartitionManager`, which runs a broker's replicas. */
-import type { ArchiveObjects } from '@relevo/archive/objects';
+import type { ArchiveObjects } from '@relevo/archive/archive-objects';
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { BrokerEpoch, BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
@@ -13,12 +13,12 @@ import type {
   ReportReplicasResponse,
 } from '@relevo/rpc/gen/cluster/controller';
 import type { ArchiveOptions } from './archive/archive-parts.ts';
-import type { ArchivePointerCommitsDeps } from './archive/pointer-commits.ts';
-import type { LogCleanerOptions } from './cleanup/cleaner.ts';
-import type { DeletedRecordEraserOptions } from './cleanup/eraser.ts';
+import type { ArchivePointerCommitsDeps } from './archive/archive-pointer-commits.ts';
+import type { LogCleanerOptions } from './cleanup/log-cleaner.ts';
+import type { DeletedRecordEraserOptions } from './cleanup/deleted-record-eraser.ts';
 import type { AlterPartitions } from './replication/isr-proposals.ts';
 import type { BrokerLease } from './lease.ts';
-import type { LogScrubberOptions } from './integrity/scrubber.ts';
+import type { LogScrubberOptions } from './integrity/log-scrubber.ts';
 
 export interface PartitionManagerDeps extends Ports, ArchivePointerCommitsDeps {
   readonly expiry: ExpiryClock;

@@ -8,7 +8,7 @@ import type { Route } from '@relevo/base/ports';
 import { METADATA_VERSION, MOVES_LEVEL, levelOf } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
-import type { LogEnd } from '@relevo/log/directory/clean-mark';
+import type { LogEnd } from '@relevo/log/directory/clean-shutdown';
 import type {
   ReportFloorsRequest,
   ReportFloorsResponse,
@@ -41,7 +41,7 @@ import { logSizes } from './log-sizes.ts';
 import type { TopicLogSizes } from './log-sizes.ts';
 import type { PartitionTable } from './partition-table.ts';
 import type { ReceiptChecks } from './integrity/receipt-checks.ts';
-import type { RecoveryProgress } from './integrity/recoveries.ts';
+import type { RecoveryProgress } from './integrity/log-recovery-queue.ts';
 import { ReadCache } from './reading/read-cache.ts';
 import type { NewReplicas } from './replication/new-replicas.ts';
 import { ReplicaParts } from './replica-parts.ts';

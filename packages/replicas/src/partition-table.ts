@@ -18,7 +18,7 @@ export class PartitionTable {
     return this.#all;
   }
 
-  /** The replicas that are not idle, and so need periodic checks such as for timeouts; see `quiescence.ts`. */
+  /** The replicas that are not idle, and so need periodic checks such as for timeouts; see `idle-replica-suspender.ts`. */
   active(): ReadonlySet<Partition> {
     return this.#active;
   }

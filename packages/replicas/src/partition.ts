@@ -7,7 +7,7 @@
  * class reports events to it, and carries out its decisions.
  */
 import { AssertionError, assert } from '@relevo/base/assert';
-import type { ConnectLatencyDeps } from '@relevo/base/distance';
+import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import type { ErrorCode } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { BrokerId, LeaderEpoch, Offset, Uuid } from '@relevo/base/ids';
@@ -38,7 +38,7 @@ import type {
 import { LeaderRole } from './leader-role.ts';
 import type { HostedPartition } from './partition-io.ts';
 import { offlineReplicaAdvice } from './integrity/advice.ts';
-import type { FsyncScheduler } from './sync-rounds.ts';
+import type { FsyncScheduler } from './fsync-scheduler.ts';
 import type { TopicTraffic } from './topic-traffic.ts';
 import { PartitionMetadata } from './partition-metadata.ts';
 import type { PartitionMetadataDeps } from './partition-metadata.ts';

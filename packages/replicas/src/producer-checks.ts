@@ -23,7 +23,7 @@ import type { RemoteReads } from './archive/remote-reads.ts';
 import { SDK_PRODUCER } from './partition-io.ts';
 import type { ProducerRules } from './partition-io.ts';
 import type { Partition } from './partition.ts';
-import { ExpiredProducerRetries } from './returning-producers.ts';
+import { ExpiredProducerRetries } from './expired-producer-retries.ts';
 
 export interface ProducerChecksDeps {
   readonly clock: Clock;

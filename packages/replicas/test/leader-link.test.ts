@@ -1,6 +1,6 @@
 import { FollowerReplica } from '@relevo/replication/follower-replica';
 import { World } from '@relevo/simulation/world';
-import { EndOfTurnQueue } from '#compiled/loop-turn';
+import { EndOfTurnQueue } from '#compiled/end-of-turn-queue';
 import { LeaderLink } from '#compiled/replication/leader-link';
 import { expect, test } from 'vitest';
 

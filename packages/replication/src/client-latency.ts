@@ -7,7 +7,7 @@
  * "Usual" is only learned while no replica is copied fast from or to this broker. Otherwise each
  * slowdown would become the measure for the next.
  */
-import { FLOOR_BYTES_PER_SECOND, THROTTLE_WINDOW_MS } from './copy-pace.ts';
+import { FLOOR_BYTES_PER_SECOND, THROTTLE_WINDOW_MS } from './copy-throttle.ts';
 
 /** Reassignments slow down when client latency exceeds its usual value by this factor. */
 const TOLERANCE = 1.5;

@@ -31,7 +31,7 @@
  * The controller's side is in its `partition-commands.ts`.
  */
 import { assert } from '@relevo/base/assert';
-import type { ConnectLatencyDeps } from '@relevo/base/distance';
+import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import { NO_BROKER } from '@relevo/base/ids';
 import type { BrokerId, Offset } from '@relevo/base/ids';
 import { isEnoughInSync } from '@relevo/base/in-sync';

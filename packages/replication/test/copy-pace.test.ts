@@ -1,6 +1,6 @@
 /** The pace against a model of a broker whose clients wait longer the faster it copies. */
 import { ClientLatency } from '#compiled/client-latency';
-import { CopyThrottle, GRANT_INTERVAL_MS } from '#compiled/copy-pace';
+import { CopyThrottle, GRANT_INTERVAL_MS } from '#compiled/copy-throttle';
 import { expect, test } from 'vitest';
 
 const MIB = 2 ** 20;

@@ -8,7 +8,7 @@
 import type { Readable } from 'node:stream';
 import { RpcError } from '@relevo/base/ports';
 import type { Codec, MessageStream, StreamEvents } from '@relevo/base/ports';
-import { StreamTimeBudget } from './stream-allowance.ts';
+import { StreamTimeBudget } from './stream-time-budget.ts';
 import { Frame } from './grpc-frame.ts';
 import { http2StreamOf, replaceDecoder } from './grpc-internals.ts';
 import { MESSAGE_BYTES_MAX, STREAM_QUEUE_BYTES, WRITE_AHEAD_BYTES } from './grpc-options.ts';

@@ -2,8 +2,8 @@
 import type { Logger, Route, Transport } from '@relevo/base/ports';
 import type { ThreadBudget } from '@relevo/base/thread-budget';
 import { ConnectionLimiter } from './client-limits.ts';
-import { healthAndReflectionRoutes } from './grpc-describe.ts';
-import type { ReflectionOptions } from './grpc-describe.ts';
+import { healthAndReflectionRoutes } from './grpc-reflection.ts';
+import type { ReflectionOptions } from './grpc-reflection.ts';
 import { GrpcDialer, splitAddress } from './grpc-dialer.ts';
 import { GrpcListener } from './grpc-listener.ts';
 import type { ListenPorts } from './listen-ports.ts';

@@ -8,7 +8,7 @@ import type { IncomingMessage } from 'node:http';
 import { text as textOf } from 'node:stream/consumers';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import type { Logger, TokenClaims, TokenVerifier } from '@relevo/base/ports';
-import { decodeTextFile } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/text-files';
 import type { JSONWebKeySet, JWTVerifyGetKey } from 'jose';
 import { certificatesIn, pemText } from './tls-files.ts';
 

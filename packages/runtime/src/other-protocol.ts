@@ -2,12 +2,7 @@
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { splitAddress } from './grpc-dialer.ts';
-import {
-  HTTP2_PROBE,
-  KAFKA_PROBE,
-  isHttp2Response,
-  isKafkaResponse,
-} from './protocol-questions.ts';
+import { HTTP2_PROBE, KAFKA_PROBE, isHttp2Response, isKafkaResponse } from './protocol-probes.ts';
 import type { TlsConnect } from './tls-connect.ts';
 
 const ANSWER_MS_MAX = 3_000;

@@ -5,7 +5,7 @@ import type { ClientLimits } from './client-limits.ts';
 import { CryptoRandom, NodeTimers, SystemClock } from './clock.ts';
 import { crc32c } from './crc32c.ts';
 import { cryptography } from './cryptography.ts';
-import type { ReflectionOptions } from './grpc-describe.ts';
+import type { ReflectionOptions } from './grpc-reflection.ts';
 import { systemDisk } from './windows-disk.ts';
 import { hmacSha256 } from './hmac.ts';
 import { droppedLogLines } from './log-output.ts';

@@ -2,7 +2,7 @@
 import { createServer } from 'node:http';
 import type { IncomingMessage } from 'node:http';
 import type { Socket as NetSocket } from 'node:net';
-import { PartialRequestBudget } from '@relevo/base/held-bytes';
+import { PartialRequestBudget } from '@relevo/base/partial-request-budget';
 import type { ProtocolMatcher, Socket, SocketHandler, WebSocketOptions } from '@relevo/base/ports';
 import type { WebSocket } from 'ws';
 

@@ -6,7 +6,7 @@ import { route, SILENT_LOGGER } from '@relevo/base/ports';
 import { MetadataService } from '@relevo/rpc/gen/client/metadata';
 import { ProduceService } from '@relevo/rpc/gen/client/produce';
 import { SERVICES } from '@relevo/rpc/gen/descriptor';
-import { healthAndReflectionRoutes } from '@relevo/runtime/grpc-describe';
+import { healthAndReflectionRoutes } from '@relevo/runtime/grpc-reflection';
 import { GrpcTransport } from '@relevo/runtime/grpc-transport';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';

@@ -1,4 +1,4 @@
-import { StreamTimeBudget } from '@relevo/runtime/stream-allowance';
+import { StreamTimeBudget } from '@relevo/runtime/stream-time-budget';
 import { expect, onTestFinished, test, vi } from 'vitest';
 
 test('a stream that has used up its allowance continues in the next turn; others are not delayed', async () => {

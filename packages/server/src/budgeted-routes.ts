@@ -3,7 +3,7 @@
  * broker's memory limit for fetched records (`FetchBudget`).
  */
 import type { MessageStream, Route } from '@relevo/base/ports';
-import { authenticatedPath } from '@relevo/node/security/member-routes';
+import { authenticatedPath } from '@relevo/node/security/peer-auth-routes';
 import { CoordinatorsService } from '@relevo/rpc/gen/cluster/coordinators';
 import { KafkaForwardingService } from '@relevo/rpc/gen/cluster/kafka-forwarding';
 import { PeersService } from '@relevo/rpc/gen/cluster/peers';

@@ -11,7 +11,7 @@ import {
   logInternalServiceExposure,
   warnOfUnauthenticatedListeners,
 } from '@relevo/node/security/listener-audience';
-import type { PeerAuth } from '@relevo/node/security/members';
+import type { PeerAuth } from '@relevo/node/security/peer-auth';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
 import { withMemoryBudget } from './budgeted-routes.ts';
 import { brokerOnlyFallbackRoutes } from './grpc/broker-only-routes.ts';

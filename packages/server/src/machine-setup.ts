@@ -10,7 +10,7 @@ import { defined } from '@relevo/base/assert';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { hasHostName, parseHostPort } from '@relevo/base/host-port';
 import { StoreError, type Cipher, type ObjectStore } from '@relevo/base/object-store';
-import { decodeTextFile } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/text-files';
 import type { ClusterImage } from '@relevo/controller/image';
 import { isAzure, isS3 } from '@relevo/node/config/archive-config';
 import { CLIENT_PROTOCOLS } from '@relevo/node/config/client-protocols';

@@ -1,7 +1,7 @@
 import type { LogDirectory } from '@relevo/log/directory/log-directory';
-import type { IpChangeHandler } from '@relevo/node/lifecycle/address-change';
+import type { IpChangeHandler } from '@relevo/node/lifecycle/ip-change-handler';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import type { PeerAuth } from '@relevo/node/security/members';
+import type { PeerAuth } from '@relevo/node/security/peer-auth';
 import type { PartitionManager, PartitionsStatus } from '@relevo/replicas/partition-manager';
 import type { NodeState } from '@relevo/services/core/node-description';
 

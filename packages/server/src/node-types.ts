@@ -11,12 +11,12 @@ import type { InternalTopics } from '@relevo/node/coordinators/internal-topics';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { QuorumView } from '@relevo/node/metadata/cluster-description';
 import type { StartError } from '@relevo/node/start-error';
-import type { ClockSynchronizerOptions } from '@relevo/node/time/timekeeper';
+import type { ClockSynchronizerOptions } from '@relevo/node/time/clock-synchronizer';
 import type { ShareIo } from '@relevo/queues/shares/share-io';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import type { Authorizer } from '@relevo/services/core/access';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
-import type { ProducerIdAllocator } from '@relevo/services/core/producer-ids';
+import type { ProducerIdAllocator } from '@relevo/services/core/producer-id-allocator';
 import type { Relay } from '@relevo/services/relay/relay';
 
 /** A node of the cluster: a controller, a broker, or both. */

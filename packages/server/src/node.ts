@@ -2,13 +2,13 @@
  * Creates the components of a node, and defines their start order. The clock, disk and network are
  * injected, so the same code runs on a real machine (`main.ts`) and in the simulator.
  */
-import { ArchiveObjects } from '@relevo/archive/objects';
+import { ArchiveObjects } from '@relevo/archive/archive-objects';
 import type { ApiError } from '@relevo/base/errors';
 import { brokerId } from '@relevo/base/ids';
 import { LocalHealth } from '@relevo/base/local-health';
 import { StateBudgets } from '@relevo/base/state-budgets';
 import type { ClusterImage } from '@relevo/controller/image';
-import { MqttTopicMapping } from '@relevo/mqtt/services/mapping';
+import { MqttTopicMapping } from '@relevo/mqtt/services/topic-mapping';
 import { ArchiveController } from '@relevo/node/archive/archive-controller';
 import type { NodeComponent } from '@relevo/node/component';
 import { liveClusterDefaults } from '@relevo/node/config/defaults';
@@ -20,29 +20,29 @@ import {
   quorumHandoverComponent,
 } from '@relevo/node/controller/create-controller';
 import { quorumView } from '@relevo/node/controller/quorum-view';
-import { IpChangeHandler } from '@relevo/node/lifecycle/address-change';
+import { IpChangeHandler } from '@relevo/node/lifecycle/ip-change-handler';
 import { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import { AdminChangeOrder } from '@relevo/node/lifecycle/change-order';
 import { ControllerClient } from '@relevo/node/lifecycle/controller-client';
 import { controlledShutdown, createLifecycle } from '@relevo/node/lifecycle/create-lifecycle';
 import { DiskHealthCheck } from '@relevo/node/lifecycle/disk-health-check';
-import { watchControllerLatency } from '@relevo/node/lifecycle/distance-watch';
+import { watchControllerLatency } from '@relevo/node/lifecycle/controller-latency-watch';
 import { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
-import { NodeReachability } from '@relevo/node/lifecycle/reachability';
-import { markDecommissioned } from '@relevo/node/lifecycle/retirement';
-import { RetentionClock } from '@relevo/node/metadata/expiry-keeper';
+import { NodeReachability } from '@relevo/node/lifecycle/node-reachability';
+import { markDecommissioned } from '@relevo/node/lifecycle/decommission-marker';
+import { RetentionClock } from '@relevo/node/metadata/retention-clock';
 import { KnownVoters } from '@relevo/node/metadata/known-voters';
 import { createMetadataFollower } from '@relevo/node/metadata/metadata-follower';
 import { MetadataPublisher } from '@relevo/node/metadata/metadata-publisher';
-import { PeerNodeClient } from '@relevo/node/metadata/other-nodes';
-import { createVoterAddressCheck } from '@relevo/node/metadata/quorum-names';
+import { PeerNodeClient } from '@relevo/node/metadata/peer-node-client';
+import { createVoterAddressCheck } from '@relevo/node/metadata/voter-address-check';
 import { featuresComponent, supportedFeatures } from '@relevo/node/metadata/supported-features';
 import type { NodeDeps } from '@relevo/node/node-deps';
 import { BrokerCalls } from '@relevo/node/peers/broker-calls';
 import { withExpectedClusterId, withExpectedNodeId } from '@relevo/node/peers/own-cluster';
-import { createPeerAuth } from '@relevo/node/security/create-members';
+import { createPeerAuth } from '@relevo/node/security/create-peer-auth';
 import { StartError } from '@relevo/node/start-error';
-import { ClockSynchronizer } from '@relevo/node/time/timekeeper';
+import { ClockSynchronizer } from '@relevo/node/time/clock-synchronizer';
 import { createClusterServices } from '@relevo/services/core/cluster-services';
 import { createFetchBudget } from '@relevo/services/core/fetch-budget';
 import { createSecurity } from '@relevo/services/security/create-security';

@@ -5,7 +5,7 @@ import type { LogDirectory } from '@relevo/log/directory/log-directory';
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import { NodeSettings } from '@relevo/node/config/node-settings';
-import { decommissionedReason } from '@relevo/node/lifecycle/retirement';
+import { decommissionedReason } from '@relevo/node/lifecycle/decommission-marker';
 import type { QuorumView } from '@relevo/node/metadata/cluster-description';
 import type { NodeDeps } from '@relevo/node/node-deps';
 import { toStartError } from '@relevo/node/start-error';

@@ -1,6 +1,6 @@
 import type { ClusterImage } from '@relevo/controller/image';
 import { AccessControl } from '#compiled/core/access';
-import { TopicMetadataService } from '#compiled/core/topics';
+import { TopicMetadataService } from '#compiled/core/topic-metadata-service';
 
 /** The topics of a node that is always up to date. */
 export const knownTopics = (

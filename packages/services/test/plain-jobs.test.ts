@@ -1,7 +1,7 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import { DELIVER_AT_HEADER } from '@relevo/domain/queue-headers';
 import { plainRecord } from '@relevo/rpc/gen/client/produce';
-import { measureRecord } from '#compiled/relay/plain-jobs';
+import { measureRecord } from '#compiled/relay/partition-writes';
 import { expect, test } from 'vitest';
 
 test('a record with a bad delivery time is refused before it shares a batch with other calls', () => {

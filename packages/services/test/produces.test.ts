@@ -4,13 +4,13 @@ import { Prng } from '@relevo/simulation/prng';
 import { SimulatedMetrics } from '@relevo/simulation/simulated-metrics';
 import { AccessControl, INTERNAL_CALLER } from '#compiled/core/access';
 import { ProduceWindow } from '#compiled/core/produce-window';
-import { ProducerBackpressure } from '#compiled/core/producer-gate';
-import { ProduceRequestHandler } from '#compiled/core/produces';
+import { ProducerBackpressure } from '#compiled/core/producer-backpressure';
+import { ProduceRequestHandler } from '#compiled/core/produce-request-handler';
 import {
   PENDING_BYTES_MAX,
   PendingByteCounter,
   assertBrokerHasRoom,
-} from '#compiled/relay/plain-queue';
+} from '#compiled/relay/partition-write-queue';
 import { expect, test } from 'vitest';
 
 const LIMIT = 10_000;

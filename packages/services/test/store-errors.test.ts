@@ -2,7 +2,7 @@ import { SimulatedCluster } from '@relevo/simulation/simulated-cluster';
 import { SimulatedStore } from '@relevo/simulation/simulated-store';
 import { connectClient } from '@relevo/simulation/workload';
 import { World } from '@relevo/simulation/world';
-import { FetchRequestHandler } from '#compiled/core/fetches';
+import { FetchRequestHandler } from '#compiled/core/fetch-request-handler';
 import { CLUSTER } from '#compiled/core/caller';
 import { expect, test } from 'vitest';
 

@@ -25,7 +25,7 @@
 - name: objects-unchecked
   why: Parts of objects are used without a check of their CRC.
   edits:
-    - file: archive/src/objects.ts
+    - file: archive/src/archive-objects.ts
       right: |-
         if (this.crc32c(bytes) === crc) return bytes;
       wrong: |-
@@ -48,7 +48,7 @@
 - name: pins-ignored
   why: Garbage collection deletes objects that a restored cluster uses.
   edits:
-    - file: archive/src/collection.ts
+    - file: archive/src/garbage-collection.ts
       right: |-
         for (const [key, head] of pins) {
       wrong: |-
@@ -59,7 +59,7 @@
 - name: points-keep-nothing
   why: Garbage collection deletes objects that only restore points refer to.
   edits:
-    - file: archive/src/collection.ts
+    - file: archive/src/garbage-collection.ts
       right: |-
         for (const extent of points) await reachable.addPointAt(extent, isErased);
       wrong: |-
@@ -70,7 +70,7 @@
 - name: short-log-wins
   why: An unclean leader writes at offsets that are in the store.
   edits:
-    - file: replicas/src/archive/store-loads.ts
+    - file: replicas/src/archive/remote-log-loader.ts
       right: |-
         const lacksUploads = (partition: Partition): boolean =>
           partition.pointer.isTiered && !isConsistentWithUploads(partition, partition.pointer);
@@ -93,7 +93,7 @@
 - name: watermarks-not-held
   why: The high watermarks of a restore point are from different moments.
   edits:
-    - file: replicas/src/watermark-holds.ts
+    - file: replicas/src/high-watermark-pauses.ts
       right: |-
         return this.#timeouts.size > 0;
       wrong: |-
@@ -104,7 +104,7 @@
 - name: young-objects-collected
   why: Garbage collection deletes objects whose upload may still be committed.
   edits:
-    - file: archive/src/collection.ts
+    - file: archive/src/garbage-collection.ts
       right: |-
         const limit = this.#roots.round - 1;
       wrong: |-

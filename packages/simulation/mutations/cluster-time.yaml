@@ -61,7 +61,7 @@
 - name: time-without-wait
   why: A starting node believes its clock after one round, although the deciding node is about to start.
   edits:
-    - file: node/src/time/timekeeper.ts
+    - file: node/src/time/clock-synchronizer.ts
       right: |-
         failures.rounds >= MAJORITY_ROUNDS_MIN && waitedMs >= MAJORITY_WAIT_MS
       wrong: |-
@@ -72,7 +72,7 @@
 - name: time-waits-for-ever
   why: Without a majority, a starting node never takes a time.
   edits:
-    - file: node/src/time/timekeeper.ts
+    - file: node/src/time/clock-synchronizer.ts
       right: |-
         failures.rounds >= MAJORITY_ROUNDS_MIN && waitedMs >= MAJORITY_WAIT_MS
       wrong: |-
@@ -83,7 +83,7 @@
 - name: time-ignores-news
   why: A node does not ask again when it hears that another clock has moved, so it keeps a time that the majority has left.
   edits:
-    - file: node/src/time/timekeeper.ts
+    - file: node/src/time/clock-synchronizer.ts
       right: |-
         isNews && otherNodes.addresses().has(caller.nodeId)
       wrong: |-
@@ -94,7 +94,7 @@
 - name: time-of-known-nodes
   why: A node without the cluster's metadata takes a majority of the controllers for a majority of all nodes.
   edits:
-    - file: node/src/time/timekeeper.ts
+    - file: node/src/time/clock-synchronizer.ts
       right: |-
         if (!this.#knowsNodes) return undefined;
       wrong: |-
@@ -105,17 +105,17 @@
 - name: time-without-controller
   why: A node that starts cut off from all others soon believes its clock, and is slow to ask again.
   edits:
-    - file: node/src/time/timekeeper.ts
+    - file: node/src/time/clock-synchronizer.ts
       right: |-
         !this.#knowsNodes || !hasController
       wrong: |-
         false
-    - file: node/src/time/timekeeper.ts
+    - file: node/src/time/clock-synchronizer.ts
       right: |-
         const LONELY_WAIT_MS = 60_000;
       wrong: |-
         const LONELY_WAIT_MS = 5000;
-    - file: node/src/time/timekeeper.ts
+    - file: node/src/time/clock-synchronizer.ts
       right: |-
         return canVote && !this.#isConfirmed && answered.size < others.size;
       wrong: |-
@@ -166,7 +166,7 @@
 - name: unsettled-expiry
   why: A node deletes by age before it knows the time.
   edits:
-    - file: node/src/metadata/expiry-keeper.ts
+    - file: node/src/metadata/retention-clock.ts
       right: |-
         isWallClockSettled(clock) ? Infinity : (this.#last?.ranMs ?? 0)
       wrong: |-

@@ -1,7 +1,7 @@
 - name: moved-broker-leads
   why: A broker at a new IP address does not wait until all can reach it.
   edits:
-    - file: node/src/lifecycle/address-change.ts
+    - file: node/src/lifecycle/ip-change-handler.ts
       right: |-
         if (this.#isPending) void this.#wait();
         else this.#finish();
@@ -24,7 +24,7 @@
 - name: degraded-controller-stays
   why: A degraded broker keeps the leadership of the quorum.
   edits:
-    - file: node/src/controller/degradations.ts
+    - file: node/src/controller/slow-broker-detector.ts
       right: |-
         if (to === undefined) return;
       wrong: |-
@@ -272,7 +272,7 @@
   why: A controller rejects requests without confirming with a majority that it still leads.
   mistakes: [39]
   edits:
-    - file: node/src/controller/proposals.ts
+    - file: node/src/controller/metadata-proposals.ts
       right: |-
         await Promise.all([last === undefined ? undefined : this.#join(last), this.confirmed()]);
       wrong: |-
@@ -309,7 +309,7 @@
 - name: deaf-broker-leads
   why: Heartbeats count though their broker hears no replies.
   edits:
-    - file: node/src/controller/session-streams.ts
+    - file: node/src/controller/broker-heartbeat-streams.ts
       right: |-
         const counts = this.#record(connection, heartbeat, nowMs);
       wrong: |-
@@ -320,7 +320,7 @@
 - name: fenced-before-all-are-heard
   why: A new controller fences missing brokers before it knows which other brokers are alive.
   edits:
-    - file: node/src/controller/session-streams.ts
+    - file: node/src/controller/broker-heartbeat-streams.ts
       right: |-
         if (unheard.size === 0) this.#finishLivenessSurvey(stock);
       wrong: |-
@@ -331,13 +331,13 @@
 - name: first-elections-forgotten
   why: A large topic keeps partitions without a leader if the controller fails while it elects the first ones.
   edits:
-    - file: node/src/controller/first-elections.ts
+    - file: node/src/controller/initial-leader-elections.ts
       right: |-
         for (const { partitions } of image.storedTopics.values()) {
       wrong: |-
         return;
         for (const { partitions } of image.storedTopics.values()) {
-    - file: node/src/controller/first-elections.ts
+    - file: node/src/controller/initial-leader-elections.ts
       right: |-
         const servesAgain = delta.brokers.length > 0;
       wrong: |-
@@ -348,7 +348,7 @@
 - name: heartbeats-unconfirmed
   why: A controller extends leases without confirming with a majority that it still leads.
   edits:
-    - file: node/src/controller/session-streams.ts
+    - file: node/src/controller/broker-heartbeat-streams.ts
       right: |-
         connection.unconfirmed++;
       wrong: |-
@@ -378,7 +378,7 @@
 - name: unfenced-unaware
   why: A broker is unfenced before it knows that it was fenced.
   edits:
-    - file: node/src/controller/session-streams.ts
+    - file: node/src/controller/broker-heartbeat-streams.ts
       right: |-
         if (after.fenced) {
           this.#sessions.fenced(after.id, after.epoch, delta.to);

@@ -66,7 +66,7 @@
 - name: pause-ignores-setting
   why: The operator cannot extend a pause.
   edits:
-    - file: node/src/metadata/expiry-keeper.ts
+    - file: node/src/metadata/retention-clock.ts
       right: |-
         settings.current['backup.restore.pause.ms']
       wrong: |-
@@ -77,7 +77,7 @@
 - name: pause-ignores-erasure
   why: The deadline for erasure does not limit the pause.
   edits:
-    - file: node/src/metadata/expiry-keeper.ts
+    - file: node/src/metadata/retention-clock.ts
       right: |-
         settings.current['backup.restore.pause.ms']
       wrong: |-
@@ -88,7 +88,7 @@
 - name: old-level-never-pauses
   why: Below the feature level, a node does not remember when it last ran.
   edits:
-    - file: node/src/metadata/expiry-keeper.ts
+    - file: node/src/metadata/retention-clock.ts
       right: |-
         return this.#deps.image().lastRun ?? this.#unrecorded;
       wrong: |-
@@ -110,7 +110,7 @@
 - name: idle-logs-miss-end-of-pause
   why: Idle replicas are not woken when the pause ends.
   edits:
-    - file: replicas/src/quiescence.ts
+    - file: replicas/src/idle-replica-suspender.ts
       right: |-
         if (lagMs < this.#expiryLagMs - CLOCK_JUMP_MS) this.#wakeAll();
       wrong: ''
@@ -142,7 +142,7 @@
 - name: tombstones-ignore-pause
   why: Compaction removes tombstones during the pause.
   edits:
-    - file: replicas/src/cleanup/cleaner.ts
+    - file: replicas/src/cleanup/log-cleaner.ts
       right: |-
         expiryMs: this.#expiryMsOf(partition),
       wrong: ''
@@ -162,7 +162,7 @@
 - name: points-ignore-pause
   why: Restore points expire during the pause.
   edits:
-    - file: node/src/archive/archive-keeper.ts
+    - file: node/src/archive/backup-manager.ts
       right: |-
         expiry.nowMs()
       wrong: |-

@@ -12,7 +12,7 @@
 - name: follower-drops-tombstones-alone
   why: A follower drops tombstones by its own clock.
   edits:
-    - file: replicas/src/cleanup/cleaner.ts
+    - file: replicas/src/cleanup/log-cleaner.ts
       right: |-
         leaderWallMs(partition) ?? Infinity
       wrong: |-
@@ -34,7 +34,7 @@
 - name: future-point-count-is-lost
   why: Each controller counts the age of a restore point from the future anew.
   edits:
-    - file: node/src/archive/point-ages.ts
+    - file: node/src/archive/restore-point-ages.ts
       right: |-
         this.#unsaved().length > 0
       wrong: |-
@@ -45,7 +45,7 @@
 - name: points-sort-by-clock
   why: A restore point that is dated in the future counts as the latest.
   edits:
-    - file: node/src/archive/make-point.ts
+    - file: node/src/archive/make-restore-point.ts
       right: |-
         timeMs > afterMs ? 0 : afterMs + 1
       wrong: |-
@@ -123,7 +123,7 @@
 - name: future-records-stay
   why: Retention stops at records that are dated in the future.
   edits:
-    - file: replicas/src/cleanup/future-records.ts
+    - file: replicas/src/cleanup/future-timestamp-retention.ts
       right: |-
         log.firstSegmentEndsMs(wallMs)
       wrong: |-
@@ -134,7 +134,7 @@
 - name: future-uploads-stay
   why: Retention stops at uploads that are dated in the future.
   edits:
-    - file: replicas/src/cleanup/future-records.ts
+    - file: replicas/src/cleanup/future-timestamp-retention.ts
       right: |-
         archive.oldestEndsMs(partition)
       wrong: |-
@@ -145,7 +145,7 @@
 - name: future-records-go-at-once
   why: Records that seem to be dated in the future are deleted when that is noticed.
   edits:
-    - file: replicas/src/cleanup/future-records.ts
+    - file: replicas/src/cleanup/future-timestamp-retention.ts
       right: |-
         this.#leftMs(partition, notice) > 0 || keptFrom()
       wrong: |-

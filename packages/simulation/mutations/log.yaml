@@ -78,7 +78,7 @@
 - name: tail-unwritten-at-sync
   why: A segment counts as synced while its tail is still in memory.
   edits:
-    - file: log/src/journal/tailed-file.ts
+    - file: log/src/journal/write-buffered-file.ts
       right: |-
         this.writeBuffered();
         await this.#file.datasync();
@@ -107,7 +107,7 @@
 - name: tail-dropped-without-room
   why: The tail of a segment is forgotten when the disk has no room for it.
   edits:
-    - file: log/src/journal/tailed-file.ts
+    - file: log/src/journal/write-buffered-file.ts
       right: |-
         this.#file.write(tail, this.#from);
       wrong: |-
@@ -236,7 +236,7 @@
   why: The clean-shutdown file is still there when the logs are open.
   mistakes: [24]
   edits:
-    - file: log/src/directory/clean-mark.ts
+    - file: log/src/directory/clean-shutdown.ts
       right: |-
         disk.remove(path);
       wrong: ''
@@ -558,7 +558,7 @@
 - name: unopened-log-offline
   why: A replica goes offline if there is no descriptor to open its log.
   edits:
-    - file: replicas/src/reconciler.ts
+    - file: replicas/src/replica-reconciler.ts
       right: |-
         if (lacksDescriptors(error)) return this.#addLater(topicId, number);
       wrong: ''

@@ -1,7 +1,7 @@
 - name: moment-before-copy
   why: A moment counts although the copy lacks some of its records.
   edits:
-    - file: mirrors/src/moments/moment-keeper.ts
+    - file: mirrors/src/moments/failover-point-tracker.ts
       right: |-
         return behind.length === 0;
       wrong: |-
@@ -12,7 +12,7 @@
 - name: frozen-takes-writes
   why: The old site takes writes after a switch.
   edits:
-    - file: replicas/src/appends.ts
+    - file: replicas/src/partition-appender.ts
       right: |-
         if (refusal !== undefined && !header.isControl) {
       wrong: |-
@@ -60,7 +60,7 @@
 - name: records-before-schemas
   why: A mirror copies records without waiting for their schemas.
   edits:
-    - file: mirrors/src/fetcher.ts
+    - file: mirrors/src/mirror-fetcher.ts
       right: |-
         const schemasTo = this.#link.registry === undefined ? Infinity : 0;
       wrong: |-
@@ -71,7 +71,7 @@
 - name: failover-forgets-state
   why: A failover does not import the groups and queues of its moment.
   edits:
-    - file: mirrors/src/handover/rewinder.ts
+    - file: mirrors/src/handover/topic-truncator.ts
       right: |-
         const state = moment ? await readMirroredState(this.#deps, moment) : new Map<string, Uint8Array>();
       wrong: |-

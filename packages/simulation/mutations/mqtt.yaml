@@ -68,7 +68,7 @@
 - name: mqtt-share-forgets-held
   why: What a member of a shared subscription has not acknowledged goes to no other.
   edits:
-    - file: mqtt/src/services/shares.ts
+    - file: mqtt/src/services/shared-subscriptions.ts
       right: |-
         const again = [...member.held.values()].filter(({ packetId }) => packetId !== 0);
       wrong: |-
@@ -92,7 +92,7 @@
 - name: mqtt-epochs-ignored
   why: A leader appends the messages of a replaced MQTT connection.
   edits:
-    - file: services/src/relay/writer-epochs.ts
+    - file: services/src/relay/writer-fencing.ts
       right: |-
         if (this.#bytes > BYTES_MAX) this.#forget();
       wrong: |-
@@ -104,7 +104,7 @@
 - name: mqtt-stall-unnoticed
   why: A broker that was frozen goes on with its MQTT requests at once.
   edits:
-    - file: mqtt/src/services/stalls.ts
+    - file: mqtt/src/services/process-stall-detector.ts
       right: |-
         if (nowMs - this.#awakeMs > STALL_MS && this.#timer !== undefined)
           [this.#startMs, this.#endMs] = [this.#awakeMs, nowMs];
@@ -115,7 +115,7 @@
 - name: mqtt-same-will-ignored
   why: A device with a new client id does not wait for its earlier will.
   edits:
-    - file: mqtt/src/services/predecessors.ts
+    - file: mqtt/src/services/session-takeover.ts
       right: |-
         if (!supportsSessionEpochs(this.#deps)) return [];
       wrong: |-

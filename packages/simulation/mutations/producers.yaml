@@ -103,7 +103,7 @@
   why: A broker gives the same producer id to two producers.
   mistakes: [40]
   edits:
-    - file: services/src/core/producer-ids.ts
+    - file: services/src/core/producer-id-allocator.ts
       right: |-
         const id = producerIdOf(this.#next++, this.#deps.random.float());
       wrong: |-
@@ -129,7 +129,7 @@
       right: |-
         if (!isIdValid) return refused('unissuedId');
       wrong: ''
-    - file: services/src/core/producer-ids.ts
+    - file: services/src/core/producer-id-allocator.ts
       right: |-
         const id = producerIdOf(this.#next++, this.#deps.random.float());
       wrong: |-
@@ -140,7 +140,7 @@
 - name: producer-ids-guessable
   why: Producer ids are consecutive, so anybody who guesses the next one can write as that producer.
   edits:
-    - file: services/src/core/producer-ids.ts
+    - file: services/src/core/producer-id-allocator.ts
       right: |-
         const id = producerIdOf(this.#next++, this.#deps.random.float());
       wrong: |-
@@ -264,7 +264,7 @@
 - name: record-without-id-overtakes
   why: The SDK batches a record without an id while an earlier one with its key and an id is unsettled.
   edits:
-    - file: client/src/producer/id-writer.ts
+    - file: client/src/producer/record-id-writer.ts
       right: |-
         return key !== null && this.#keys.has(keyHash(key));
       wrong: return false;
@@ -274,7 +274,7 @@
 - name: record-id-repeat-has-own-details
   why: A repeat of a record id uses its own partition and timestamp, and not those of the first send.
   edits:
-    - file: services/src/relay/keyed-sends.ts
+    - file: services/src/relay/idempotent-sends.ts
       right: |-
         if (!isOwn) batches = batchesOf(topic, records, plan);
       wrong: |-

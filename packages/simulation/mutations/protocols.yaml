@@ -43,7 +43,7 @@
 - name: http-keys-forgotten
   why: A repeat of an unfinished request with an idempotency key uses a new producer.
   edits:
-    - file: services/src/relay/keyed-sends.ts
+    - file: services/src/relay/idempotent-sends.ts
       right: |-
         if (!isOwn) batches = batchesOf(topic, records, plan);
       wrong: ''
@@ -74,7 +74,7 @@
 - name: send-numbers-ignored
   why: Calls numbered by the client are appended again when they are repeated.
   edits:
-    - file: services/src/relay/numbered-sends.ts
+    - file: services/src/relay/sequenced-sends.ts
       right: |-
         if (missing.length === 4) return undefined;
       wrong: |-

@@ -22,7 +22,7 @@
 - name: share-confirmed-before-stored
   why: A leader answers an acknowledgement while its write is under way.
   edits:
-    - file: queues/src/shares/state-store.ts
+    - file: queues/src/shares/share-state-store.ts
       right: |-
         this.#state = 'writing';
       wrong: |-
@@ -34,7 +34,7 @@
 - name: share-dead-letter-sequence-reused
   why: New dead letters get the sequence number of the last batch, so they are dropped as duplicates.
   edits:
-    - file: queues/src/shares/dead-letters.ts
+    - file: queues/src/shares/dead-letter-writer.ts
       right: |-
         baseSequence: batch.sequence,
       wrong: |-
@@ -210,7 +210,7 @@
 - name: old-leader-keeps-vouching
   why: After a planned move, the old leader does not say which jobs are lost, and vouches for them.
   edits:
-    - file: queues/src/shares/running-share.ts
+    - file: queues/src/shares/running-share-partition.ts
       right: |-
         if (this.#settings.ordering !== 'key') return;
       wrong: |-
@@ -221,7 +221,7 @@
 - name: new-leader-untold
   why: The old leader does not name the new one, so a worker with stale metadata cannot claim its jobs.
   edits:
-    - file: queues/src/services/leader-stream.ts
+    - file: queues/src/services/worker-leader-stream.ts
       right: |-
         leaders: outbox.leaders,
       wrong: |-
@@ -232,7 +232,7 @@
 - name: unaware-leader-vouches
   why: A leader vouches for jobs as long as its broker has a lease, although it may have missed a planned election.
   edits:
-    - file: queues/src/services/vouching.ts
+    - file: queues/src/services/key-order-guarantee.ts
       right: |-
         Math.floor(workerMs - shares.doubtMs())
       wrong: |-

@@ -119,7 +119,7 @@
   why: A metadata snapshot is stored with the index before its last entry.
   mistakes: [26]
   edits:
-    - file: quorum/src/snapshots.ts
+    - file: quorum/src/snapshotter.ts
       right: |-
         const metadata = core.snapshotMetadata(index);
       wrong: |-
@@ -144,7 +144,7 @@
   why: A single message to the quorum can raise the term by half a year of elections.
   mistakes: [37]
   edits:
-    - file: quorum/src/term-growth.ts
+    - file: quorum/src/term-growth-limiter.ts
       right: |-
         const left = this.#remainingBudget();
       wrong: |-
@@ -168,7 +168,7 @@
 - name: lost-learner-stays
   why: A new voter that loses its disk before it can vote is not replaced.
   edits:
-    - file: quorum/src/member-upkeep.ts
+    - file: quorum/src/membership-reconciler.ts
       right: |-
         const isReady = ({ id }: Member): boolean =>
           shouldVote(id) && silentForMs(status, id, nowMs) < VOTER_TIMEOUT_MS;
@@ -194,7 +194,7 @@
 - name: older-voter-is-heard
   why: A voter counts a peer whose disk is an old copy.
   edits:
-    - file: quorum/src/peer-memory.ts
+    - file: quorum/src/peer-incarnations.ts
       right: |-
         if (known !== undefined && isRestoredFromOldCopy(incarnations, known)) return known;
       wrong: ''
@@ -204,7 +204,7 @@
 - name: older-voter-votes-early
   why: A voter votes before the candidate has checked its starts.
   edits:
-    - file: quorum/src/introductions.ts
+    - file: quorum/src/voter-handshakes.ts
       right: |-
         if (this.#acceptedBy.has(id)) return true;
       wrong: |-
@@ -215,7 +215,7 @@
 - name: quorum-founded-without-all
   why: A majority without a log creates a new cluster, though the other voters may have one.
   edits:
-    - file: quorum/src/introductions.ts
+    - file: quorum/src/voter-handshakes.ts
       right: |-
         return unknown === 0 ? members : undefined;
       wrong: |-
@@ -226,7 +226,7 @@
 - name: removed-voter-rejoins
   why: A configured voter gets its vote back after it was removed.
   edits:
-    - file: quorum/src/member-upkeep.ts
+    - file: quorum/src/membership-reconciler.ts
       right: |-
         const isRemoved = (id: BrokerId): boolean => intents.removed.includes(id);
       wrong: |-
@@ -237,7 +237,7 @@
 - name: wiped-voter-loses-vote
   why: A voter that is in no settings comes back from a wiped disk as an observer.
   edits:
-    - file: quorum/src/member-upkeep.ts
+    - file: quorum/src/membership-reconciler.ts
       right: |-
         return returns
           ? { kind: 'remove', id, intents: withVoterIntent(intents, id, 'returning') }

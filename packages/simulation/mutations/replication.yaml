@@ -63,7 +63,7 @@
 - name: quiet-log-leads
   why: A quiet replica becomes leader before it has checked its files.
   edits:
-    - file: replicas/src/reconciler.ts
+    - file: replicas/src/replica-reconciler.ts
       right: |-
         if (partition.log.needsCheck) return this.#checkFiles(partition);
       wrong: ''
@@ -83,7 +83,7 @@
 - name: quiet-without-deadline
   why: A quiet replica is not woken when retention or a scrub comes due.
   edits:
-    - file: replicas/src/quiescence.ts
+    - file: replicas/src/idle-replica-suspender.ts
       right: |-
         if (dueInMs < Infinity) this.#deadlines.set(partition, Math.floor(nowMs + dueInMs));
         else this.#deadlines.delete(partition);
@@ -340,7 +340,7 @@
 - name: repeat-gets-new-epoch
   why: The receipt of a repeated batch has the epoch of the leader that answers.
   edits:
-    - file: replicas/src/appends.ts
+    - file: replicas/src/partition-appender.ts
       right: |-
         leaderEpoch: isRepeat ? partition.epochAt(baseOffset) : replica.leaderEpoch,
       wrong: |-
@@ -505,7 +505,7 @@
 - name: moved-logs-stay
   why: A broker keeps the logs that were moved away while it was down.
   edits:
-    - file: replicas/src/cleanup/unplaced-logs.ts
+    - file: replicas/src/cleanup/unassigned-logs.ts
       right: |-
         else this.#waiting.set(keyOf(topicId, partition), name);
       wrong: ''
@@ -515,7 +515,7 @@
 - name: old-image-deletes
   why: A starting broker deletes a log because old metadata does not place it there yet.
   edits:
-    - file: replicas/src/reconciler.ts
+    - file: replicas/src/replica-reconciler.ts
       right: |-
         if (!this.#registered) return;
       wrong: |-
@@ -557,7 +557,7 @@
 - name: deleted-log-is-lost
   why: A log whose deletion was interrupted counts as lost when its partition comes back.
   edits:
-    - file: replicas/src/cleanup/unplaced-logs.ts
+    - file: replicas/src/cleanup/unassigned-logs.ts
       right: |-
         if (known?.replicas.includes(localId) === true && !isNew) continue;
       wrong: |-
@@ -580,7 +580,7 @@
 - name: extended-lease-takes-any-acks
   why: A lease that followers extend also covers writes with acks=1.
   edits:
-    - file: replicas/src/appends.ts
+    - file: replicas/src/partition-appender.ts
       right: |-
         const needsAll = acks === -1;
       wrong: |-

@@ -2,7 +2,7 @@
   why: Cluster services answer callers that have not authenticated.
   mistakes: [37]
   edits:
-    - file: node/src/security/member-routes.ts
+    - file: node/src/security/peer-auth-routes.ts
       right: |-
         if (!this.#options.required()) return;
       wrong: |-
@@ -24,7 +24,7 @@
 - name: nonces-come-again
   why: A listener does not use a new nonce for each stream.
   edits:
-    - file: node/src/security/member-routes.ts
+    - file: node/src/security/peer-auth-routes.ts
       right: |-
         listenerNonce: this.#deps.random.bytes(NONCE_BYTES),
       wrong: |-
@@ -51,7 +51,7 @@
 - name: lease-proves-rights
   why: A broker trusts its users and rules while it has a lease, though it gets no metadata.
   edits:
-    - file: services/src/security/sessions.ts
+    - file: services/src/security/auth-sessions.ts
       right: |-
         const [{ status }] = await Promise.allSettled([freshness.untilCurrent()]);
       wrong: |-

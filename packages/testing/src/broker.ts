@@ -6,9 +6,9 @@ import type { NodeConfig } from '@relevo/node/config/node-config';
 import { serveHttp } from '@relevo/server/machine-setup';
 import { createNode } from '@relevo/server/node';
 import type { BrokerParts, Node } from '@relevo/server/node-types';
-import { BrokerLifetime } from './life.ts';
-import { killablePorts } from './mortal-ports.ts';
-import type { KillablePorts } from './mortal-ports.ts';
+import { BrokerLifetime } from './broker-lifetime.ts';
+import { killablePorts } from './killable-ports.ts';
+import type { KillablePorts } from './killable-ports.ts';
 
 /** How often a starting broker is asked whether it is ready. */
 const POLL_MS = 3;

@@ -1,6 +1,6 @@
 /** The options of `startCluster`, and their checks. */
 import { inspect } from 'node:util';
-import { closestSpelling } from '@relevo/base/nearest';
+import { closestSpelling } from '@relevo/base/closest-spelling';
 import type { Logger } from '@relevo/base/ports';
 
 export const LOG_LEVELS = ['debug', 'info', 'warn', 'error', 'silent'] as const;

@@ -41,7 +41,7 @@ export const DATA: readonly Job[] = [
   }),
   tests('long-membership', [150, 0.6], 'long test/cluster/membership/', {
     guardsData,
-    about: [...MOVES, 'packages/node/src/{controller/voter-changes,lifecycle/retirement}'],
+    about: [...MOVES, 'packages/node/src/{controller/voter-changes,lifecycle/decommission-marker}'],
   }),
 
   chaos('mirror', [475, 1.3], '--mirror', {
@@ -74,7 +74,7 @@ export const DATA: readonly Job[] = [
     guardsData,
     about: [
       'packages/base/src/{time-ports,expiry-clock,future-dates}',
-      'packages/node/src/{time/,archive/,metadata/expiry-keeper}',
+      'packages/node/src/{time/,archive/,metadata/retention-clock}',
       '{packages/runtime/src/clock,test/cluster/clocks/}',
     ],
     needs: ['cc'],

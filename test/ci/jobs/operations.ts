@@ -111,7 +111,7 @@ export const OPERATIONS: readonly Job[] = [
   tests('long-shared-disk', [70, 'all'], 'long test/cluster/limits/shared-disk', {
     about: [
       'packages/controller/src/brokers/{slow-brokers,latency-history}',
-      'packages/node/src/{controller/degradations,lifecycle/disk-health-check}',
+      'packages/node/src/{controller/slow-broker-detector,lifecycle/disk-health-check}',
       'test/cluster/limits/shared-disk',
     ],
     needs: ['cc'],

@@ -1,5 +1,5 @@
 /** The ways by which data could cross between two teams, although each direct call is refused. */
-import { MirroredStateBuilder } from '@relevo/coordination/carried/state-fold';
+import { MirroredStateBuilder } from '@relevo/coordination/carried/mirrored-state-builder';
 import { MirrorSourceApi } from '@relevo/kafka-protocol/mirror-source-api';
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { RecordCursor } from '@relevo/record/records';

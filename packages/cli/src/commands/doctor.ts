@@ -8,7 +8,7 @@ import {
 } from '../context.ts';
 import { collectFacts } from '../doctor/examine.ts';
 import { findingsText, overallStatus } from '../doctor/findings.ts';
-import { runChecks } from '../doctor/judge.ts';
+import { runChecks } from '../doctor/checks.ts';
 import { parseHostPort } from '../doctor/reach.ts';
 import { EXIT, usageError, type ExitCode } from '../exit-codes.ts';
 

@@ -45,7 +45,7 @@ import { SystemClock } from '@relevo/runtime/clock';
 import { codecs } from '@relevo/runtime/compression';
 import { crc32c } from '@relevo/runtime/crc32c';
 import { systemDisk } from '@relevo/runtime/windows-disk';
-import { dryRunStart } from '@relevo/server/start-rehearsal';
+import { dryRunStart } from '@relevo/server/start-dry-run';
 import {
   commandAction,
   integerBetween,

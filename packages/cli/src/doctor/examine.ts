@@ -58,7 +58,7 @@ import {
 } from './limits.ts';
 import { readSoleReplicas } from './only-copies.ts';
 import { describeReaders } from './readers.ts';
-import { identifyService } from './recognise.ts';
+import { identifyService } from './identify-service.ts';
 import { isRelevoNode } from './troubles.ts';
 import {
   parseHostPort,

@@ -4,7 +4,7 @@ import { devNull } from 'node:os';
 import { basename, resolve, sep } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { StoreError } from '@relevo/base/object-store';
-import { decodeTextFile } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/text-files';
 import { readConfig } from '@relevo/node/config/config-file';
 import { ConfigError, type NodeConfig } from '@relevo/node/config/node-config';
 import type { CommandContext } from '../context.ts';

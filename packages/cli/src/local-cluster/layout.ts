@@ -27,14 +27,14 @@ import {
 import { basename, dirname, isAbsolute, join, relative, resolve } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
 import { uuidFromBytes } from '@relevo/base/ids';
-import { decodeTextFile } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/text-files';
 import { quoteForShell } from '@relevo/base/shell-words';
 import { CLIENT_PROTOCOLS, MQTT_PROTOCOL } from '@relevo/node/config/client-protocols';
 import type { ClientProtocol } from '@relevo/node/config/client-protocols';
 import { readConfig } from '@relevo/node/config/config-file';
 import { ZONES_MAX, localZoneSettings } from '@relevo/node/config/local-zones';
 import { ConfigError, type NodeConfig } from '@relevo/node/config/node-config';
-import { decommissionMarkerFile } from '@relevo/node/lifecycle/retirement';
+import { decommissionMarkerFile } from '@relevo/node/lifecycle/decommission-marker';
 import { dataEntries, wrongOwnerText } from '@relevo/runtime/data-entries';
 import { CommandError, EXIT, usageError } from '../exit-codes.ts';
 import { connectionArguments } from '../printed-commands.ts';

@@ -1,7 +1,7 @@
 /** Chooses the MQTT ports for `relevo start`, and saves them in the brokers' config files. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { parseHostPort } from '@relevo/base/host-port';
-import { decodeTextFile } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/text-files';
 import { MQTT_PROTOCOL } from '@relevo/node/config/client-protocols';
 import type { ClientProtocol } from '@relevo/node/config/client-protocols';
 import { usageError } from '../exit-codes.ts';

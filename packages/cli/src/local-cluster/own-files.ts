@@ -4,7 +4,7 @@
  */
 import { existsSync, lstatSync, readFileSync, rmSync, rmdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { decodeTextFile } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/text-files';
 import { dataEntries } from '@relevo/runtime/data-entries';
 
 const CLUSTER_FILE = /^(cluster\.json(\.new)?|cluster-secret(\.\d+\.new)?|running\.pid)$/;

@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import { parse, resolve } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
-import { decodeTextFile } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/text-files';
 import type { RegisteredSchema, SchemasAdmin } from '@relevo/client';
 import { contextOf, qualifiedSubject, unqualifiedSubject } from '@relevo/domain/schema-contexts';
 import type { RecordPart } from '@relevo/schema/framing';

@@ -6,7 +6,7 @@ import { existsSync } from 'node:fs';
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { messageOf } from '@relevo/base/errors';
-import { decodeTextFile } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/text-files';
 import type { RegisteredSchema, SchemasAdmin } from '@relevo/client';
 import { contextOf, unqualifiedSubject } from '@relevo/domain/schema-contexts';
 import type { RecordPart } from '@relevo/schema/framing';

@@ -1,6 +1,6 @@
 /** Converts trust stores and key stores to PEM. As in Java, the content decides between JKS and PKCS #12. */
 import { X509Certificate, createPrivateKey } from 'node:crypto';
-import { decodeTextFile } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/text-files';
 
 const PEM = /-----BEGIN ([A-Z\d ]+)-----(.*?)-----END \1-----/gs;
 const PEM_HEADER = /(?:Proc-Type|DEK-Info): \S+/g;

@@ -5,7 +5,7 @@ import type { Readable, Writable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { messageOf } from '@relevo/base/errors';
 import { escapeControlCharacters } from '@relevo/base/printable';
-import { decodeTextFile } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/text-files';
 import { usageError } from '../exit-codes.ts';
 import type { Environment } from '../style.ts';
 

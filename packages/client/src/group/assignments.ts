@@ -25,7 +25,7 @@ import type { Activity, HealthProblem } from '../health/health.ts';
 import { HealthReporter } from '../health/reporter.ts';
 import { Callbacks } from './callbacks.ts';
 import { Ownership } from './ownership.ts';
-import { FormerAssignments } from './earlier-records.ts';
+import { FormerAssignments } from './former-assignments.ts';
 import type { AssignmentChange, GroupConsumerOptions, GroupSettings } from './group-options.ts';
 import type { GroupPartition } from '@relevo/client-core/group/member-state';
 import { untilGroupStarted } from './group-start.ts';

@@ -9,8 +9,8 @@ import { ERRORS } from '@relevo/base/errors';
 import { RpcError } from '@relevo/base/ports';
 import type { Channel, MessageStream, Method, TimerHandle } from '@relevo/base/ports';
 import { CLIENT_STREAM_RETRY, backoffMs } from '@relevo/base/retry';
-import { HeartbeatBatcher } from '@relevo/client-core/group/renewals';
-import type { RenewedMember } from '@relevo/client-core/group/renewals';
+import { HeartbeatBatcher } from '@relevo/client-core/group/heartbeat-batcher';
+import type { RenewedMember } from '@relevo/client-core/group/heartbeat-batcher';
 import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
 import { GroupsService, memberResponse } from '@relevo/rpc/gen/client/groups';
 import type {

@@ -28,7 +28,7 @@ import { OffsetSnapshot } from './offset-snapshot.ts';
 import type { GroupOffset } from './offsets.ts';
 import { runSettings } from './run-options.ts';
 import type { RunOptions } from './run-options.ts';
-import { HandlerRunner } from './runner.ts';
+import { HandlerRunner } from './handler-runner.ts';
 import type { BusyRecords } from './slow-records.ts';
 
 /** A consumer's member id and member epoch in its group. */

@@ -10,7 +10,7 @@ import type { TopicPartition } from '@relevo/client-connection/topic-partition';
 import { deferred } from '@relevo/client-connection/waiting';
 import type { Deferred } from '@relevo/client-connection/waiting';
 import type { PartitionReader } from '../consumer/partition-reader.ts';
-import type { OffsetRange } from './earlier-records.ts';
+import type { OffsetRange } from './former-assignments.ts';
 import type { GroupPartition } from '@relevo/client-core/group/member-state';
 import { Progress } from './progress.ts';
 import type { OpenRecords, Reached } from './progress.ts';

@@ -34,7 +34,7 @@ import {
   isRetriableInNewTransaction,
   isRecoverableByRewind,
 } from '../transactions/transactor.ts';
-import { TimeSlicer } from '../turns.ts';
+import { TimeSlicer } from '../time-slicer.ts';
 import { BackgroundCommits } from './background-commits.ts';
 import { abortOrphanedTransactions } from './orphans.ts';
 import { OutputBuffer } from './outbox.ts';

@@ -26,7 +26,7 @@ import { BufferPool } from './buffer-pool.ts';
 import { BufferSpace } from './buffer-space.ts';
 import type { BufferUsage } from './buffer-space.ts';
 import { CoarseClock } from './coarse-clock.ts';
-import { RecordIdWriter } from './id-writer.ts';
+import { RecordIdWriter } from './record-id-writer.ts';
 import { ProducerIdManager } from './identity.ts';
 import { Linger } from './linger.ts';
 import {
@@ -42,10 +42,10 @@ import type { PreparedRecord } from './prepared-record.ts';
 import { ProduceChannel } from './produce-channel.ts';
 import type { DeliveryHandler, ProducerBatch, SendHandle } from './producer-batch.ts';
 import type { Share } from './share.ts';
-import { StallLogger } from './stall-report.ts';
+import { StallLogger } from './stall-logger.ts';
 import type { Delivery, ProducerSettings, UnsentRecords } from './producer-options.ts';
-import { WaitingRecords } from './waiting-room.ts';
-import type { WaitReason, RecordFilter, WaitingRecord } from './waiting-room.ts';
+import { WaitingRecords } from './waiting-records.ts';
+import type { WaitReason, RecordFilter, WaitingRecord } from './waiting-records.ts';
 
 export interface AccumulatorDeps {
   readonly ports: ClientPorts;

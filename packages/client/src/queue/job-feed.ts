@@ -12,7 +12,7 @@ import type { LinkDeps } from '../group/coordinator-link.ts';
 import type { Wait } from '../health/activity.ts';
 import type { HealthProblem } from '../health/health.ts';
 import { leaderProblem } from '../health/reporter.ts';
-import { TimeSlicer } from '../turns.ts';
+import { TimeSlicer } from '../time-slicer.ts';
 import { PrefetchEstimator } from './prefetch.ts';
 import type { WorkerSettings } from './queue-options.ts';
 

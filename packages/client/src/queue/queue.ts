@@ -31,8 +31,8 @@ import type { DecoderOf } from '../schemas/decoding.ts';
 import type { Tracing } from '../tracing/tracing.ts';
 import { JobFeed } from './job-feed.ts';
 import type { StartedJob } from './job-feed.ts';
-import { JobOutcomeReporter } from './job-reports.ts';
-import { JobMonitor } from './job-watch.ts';
+import { JobOutcomeReporter } from './job-outcome-reporter.ts';
+import { JobMonitor } from './job-monitor.ts';
 import {
   ACCEPT_ACTION,
   DeliveredJob,

@@ -6,8 +6,8 @@ import {
   hasAmbiguousTransforms,
   noteParseOrigin,
   parseOriginOf,
-} from '@relevo/schema/json/readings';
-import type { ParseOrigin } from '@relevo/schema/json/readings';
+} from '@relevo/schema/json/parse-origins';
+import type { ParseOrigin } from '@relevo/schema/json/parse-origins';
 import type { Payload } from '@relevo/schema/schema';
 import type { Fields, Topic, TopicPart } from './topic.ts';
 import { schemaWarnerOf } from './warnings.ts';

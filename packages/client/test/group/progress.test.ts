@@ -1,4 +1,4 @@
-import { LaneScheduler } from '../../src/group/lanes.ts';
+import { LaneScheduler } from '../../src/group/lane-scheduler.ts';
 import { Progress } from '../../src/group/progress.ts';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { resolve } from 'node:path';
 import { unescape } from 'node:querystring';
-import { decodeTextFile } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/text-files';
 import { FatalError } from '../errors.ts';
 import { isObject } from '../values.ts';
 

@@ -1,5 +1,5 @@
 /** Validates settings, which may come as text from the environment. Messages omit values, which may be secrets. */
-import { closestSpelling } from '@relevo/base/nearest';
+import { closestSpelling } from '@relevo/base/closest-spelling';
 import { exampleInputsOf, parseQuantity } from '@relevo/base/quantities';
 import { isTopicName } from '@relevo/base/topic-name';
 import { z } from 'zod';

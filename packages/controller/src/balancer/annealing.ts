@@ -4,8 +4,8 @@
  * tries random swaps, and accepts even some that make the balance worse. The result is used only if
  * disk usage is even, and either was uneven before or now needs fewer replicas to be copied.
  */
-import { isUnbalanced, meanOf } from './evening.ts';
-import type { Tolerance } from './evening.ts';
+import { isUnbalanced, meanOf } from './balancing.ts';
+import type { Tolerance } from './balancing.ts';
 import { moveCostOf } from './layout.ts';
 import type { Broker, ReplicaLayout, Replica, Steps } from './layout.ts';
 

@@ -8,8 +8,8 @@
 import { defined } from '@relevo/base/assert';
 import type { StoredTopic } from '../image.ts';
 import { leaderRank } from '../topics/racks.ts';
-import { isUnbalanced } from './evening.ts';
-import type { Tolerance } from './evening.ts';
+import { isUnbalanced } from './balancing.ts';
+import type { Tolerance } from './balancing.ts';
 import { minBy } from './layout.ts';
 import type { Broker, ReplicaLayout, Partition, Replica, Steps } from './layout.ts';
 

@@ -5,8 +5,8 @@
  * 1. no replicas on brokers that are decommissioned or lost      `repairs.ts`
  * 2. the replicas of a partition on different racks              `repairs.ts`
  * 3. no disk that is filling up                                  `repairs.ts`
- * 4. the same number of replicas on each broker                  `evening.ts`
- * 5. the same bytes                                              `evening.ts`, `annealing.ts`
+ * 4. the same number of replicas on each broker                  `balancing.ts`
+ * 5. the same bytes                                              `balancing.ts`, `annealing.ts`
  * 6. the same number of preferred leaders                        `leaders.ts`
  *
  * Deleted topics that can still be restored move only for goal 1. They count towards full disks,
@@ -27,8 +27,8 @@ import { topicSettings } from '../settings/topic-config.ts';
 import type { TopicSettings } from '../settings/topic-config.ts';
 import { isHiddenTopic, topicLabelOf } from '../metadata/topic-image.ts';
 import { annealPlacement } from './annealing.ts';
-import { balanceDiskUsage, balanceReplicaCounts } from './evening.ts';
-import type { Tolerance } from './evening.ts';
+import { balanceDiskUsage, balanceReplicaCounts } from './balancing.ts';
+import type { Tolerance } from './balancing.ts';
 import { DISK_USAGE_THRESHOLDS, ReplicaLayout, mayHost, spareDiskBytesOf } from './layout.ts';
 import type { Broker, Partition, Replica, Steps } from './layout.ts';
 import { balanceLeaders } from './leaders.ts';

@@ -1,4 +1,4 @@
-/** Where the replicas of a partition are, and where they are moving. `../moves.ts` has the rules. */
+/** Where the replicas of a partition are, and where they are moving. `../moves/moves.ts` has the rules. */
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { validateMembers, validateText } from './limits.ts';

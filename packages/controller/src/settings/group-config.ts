@@ -3,7 +3,7 @@
  * group are stored as text in the cluster's metadata. A missing setting uses the broker's default.
  */
 import { ApiError } from '@relevo/base/errors';
-import { closestSpelling } from '@relevo/base/nearest';
+import { closestSpelling } from '@relevo/base/closest-spelling';
 import { isTopicName } from '@relevo/base/topic-name';
 import type { ClusterImage } from '../image.ts';
 import {
@@ -12,8 +12,8 @@ import {
   settingTextToStore,
   typeOfKind,
 } from './setting-kinds.ts';
-import { boolean, byName, defaultsOf, integer, ofKind, oneOf } from './setting-rows.ts';
-import type { Setting, SettingDefinition, ValuesOf } from './setting-rows.ts';
+import { boolean, byName, defaultsOf, integer, ofKind, oneOf } from './setting-definitions.ts';
+import type { Setting, SettingDefinition, ValuesOf } from './setting-definitions.ts';
 import type { DescribedSetting } from './topic-config.ts';
 
 /** Where a share group starts in a partition that it has not read before (`share.auto.offset.reset`). */

@@ -4,11 +4,11 @@
  * (`ClusterDefaults.topic`).
  */
 import { ApiError } from '@relevo/base/errors';
-import { closestSpelling } from '@relevo/base/nearest';
+import { closestSpelling } from '@relevo/base/closest-spelling';
 import { parseStoredSetting, settingTextToStore, typeOfKind } from './setting-kinds.ts';
 import type { SettingKind, SettingType } from './setting-kinds.ts';
-import { byName, defaultsOf } from './setting-rows.ts';
-import type { SettingDefinition, ValuesOf } from './setting-rows.ts';
+import { byName, defaultsOf } from './setting-definitions.ts';
+import type { SettingDefinition, ValuesOf } from './setting-definitions.ts';
 import { SETTINGS_WITHOUT_EFFECT } from './settings-without-effect.ts';
 import { TOPIC_SETTING_DEFINITIONS } from './topic-setting-table.ts';
 

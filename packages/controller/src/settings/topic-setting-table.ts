@@ -1,8 +1,8 @@
 /** The topic settings that have an effect, with Kafka's names and every value that Kafka accepts. */
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { CONTEXT_SETTING } from '@relevo/domain/schema-contexts';
-import { boolean, integer, ofKind, oneOf } from './setting-rows.ts';
-import type { SettingDefinitions } from './setting-rows.ts';
+import { boolean, integer, ofKind, oneOf } from './setting-definitions.ts';
+import type { SettingDefinitions } from './setting-definitions.ts';
 
 type CleanupPolicy = '' | 'delete' | 'compact' | 'compact,delete';
 

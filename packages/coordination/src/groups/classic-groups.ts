@@ -45,7 +45,7 @@ import {
 import type { GroupWait } from './classic-timers.ts';
 import { ClassicTimers } from './classic-timers.ts';
 import { GroupSizes, classicGroupSize } from './group-sizes.ts';
-import type { GroupDecisionBuilder } from './group-turn.ts';
+import type { GroupDecisionBuilder } from './group-decision-builder.ts';
 import type { GroupSettings } from './group-settings.ts';
 import type { RemoveMember } from './group-calls.ts';
 import { checkGroupId, unknownMember } from './heartbeat-checks.ts';

@@ -1,4 +1,4 @@
-/** Turns classic groups into consumer groups, and back. `group-moves.ts` decides when. */
+/** Turns classic groups into consumer groups, and back. `group-migrations.ts` decides when. */
 import { ApiError } from '@relevo/base/errors';
 import {
   decodeAssignment,

@@ -43,10 +43,10 @@ import { checkEpoch, checkHeartbeat, unknownGroup, unknownMember } from './heart
 import { MemberSessions } from './member-sessions.ts';
 import type { Partitions } from './partitions.ts';
 import { NO_PARTITIONS, listPartitions, partitionsFrom, samePartitions } from './partitions.ts';
-import { metadataAfterHeartbeat } from './member-facts.ts';
+import { metadataAfterHeartbeat } from './member-metadata.ts';
 import { listReasons, memberLabelOf, whyChanged, whyRemoved } from './reasons.ts';
 import { hashTopics, unauthorizedTopics, rebalance } from './rebalance.ts';
-import { RebalanceTracker } from './rebalance-watch.ts';
+import { RebalanceTracker } from './rebalance-tracker.ts';
 import { reconcile } from './reconciliation.ts';
 import type { CatalogTopic, TopicCatalog } from './topic-catalog.ts';
 import { PatternSearch, STEPS_PER_SLICE, TopicPatterns } from './topic-patterns.ts';

@@ -4,7 +4,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { CallId, CoordinatorRecord } from '../shard.ts';
-import type { GroupDecisionBuilder } from './group-turn.ts';
+import type { GroupDecisionBuilder } from './group-decision-builder.ts';
 import { checkOffsetsGroupId } from './heartbeat-checks.ts';
 
 /** One step of a deletion ends when its tombstones reach this size. */

@@ -21,7 +21,7 @@ import type { StateImport } from '../carried/entries.ts';
 import { recordOf } from '../record-of.ts';
 import { expiryMsOf } from '../shard.ts';
 import type { CoordinatorRecord, Now, ReplayedAt, ShardMarker, Steps } from '../shard.ts';
-import { importOffsets } from './adopted-offsets.ts';
+import { importOffsets } from './imported-offsets.ts';
 import type { TopicOffsets } from './committed-offsets.ts';
 import { CommittedOffsets } from './committed-offsets.ts';
 import type {

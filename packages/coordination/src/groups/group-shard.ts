@@ -46,10 +46,10 @@ import {
   offsetsSummary,
   summaryOf,
 } from './group-descriptions.ts';
-import { GroupMigrations } from './group-moves.ts';
+import { GroupMigrations } from './group-migrations.ts';
 import { GroupOffsets } from './group-offsets.ts';
 import type { GroupSettings } from './group-settings.ts';
-import { GroupDecisionBuilder } from './group-turn.ts';
+import { GroupDecisionBuilder } from './group-decision-builder.ts';
 import { checkOffsetsGroupId, unknownGroup } from './heartbeat-checks.ts';
 import { lowestOffsets } from './lowest-offsets.ts';
 import type { LiveGroup } from './lowest-offsets.ts';

@@ -8,7 +8,7 @@ import type { GroupMember } from './consumer-group.ts';
 import type { GroupChange } from './group-change.ts';
 import type { NewOwners, Partitions } from './partitions.ts';
 import { NO_PARTITIONS, countPartitions } from './partitions.ts';
-import type { RebalanceTracker } from './rebalance-watch.ts';
+import type { RebalanceTracker } from './rebalance-tracker.ts';
 import type { CatalogTopic } from './topic-catalog.ts';
 
 export function rebalance(

@@ -13,7 +13,7 @@ import { ofType } from '../carried/entries.ts';
 import type { StateImport } from '../carried/entries.ts';
 import { EMPTY_DECISION } from '../shard.ts';
 import type { CallId, CoordinatorRecord, Decision, Now, Reply, Steps } from '../shard.ts';
-import { namesOf } from './adopted-sessions.ts';
+import { namesOf } from './imported-sessions.ts';
 import type { BatchProducer, Lane, OutboxEntry, SessionCalls } from './session-calls.ts';
 import { Table } from './table.ts';
 import { Waiters, reply } from './waiters.ts';

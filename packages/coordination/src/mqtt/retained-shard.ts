@@ -20,7 +20,7 @@ import type {
   Shard,
   Steps,
 } from '../shard.ts';
-import { importRetained } from './adopted-retained.ts';
+import { importRetained } from './imported-retained.ts';
 import { scanStart } from './retained-scan.ts';
 import type { Offsets, RetainedMessage, RetainedQuery } from './session-calls.ts';
 import { Table } from './table.ts';

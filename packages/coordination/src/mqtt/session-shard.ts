@@ -24,7 +24,7 @@ import type {
   Shard,
   Steps,
 } from '../shard.ts';
-import { importSessions, namesOf } from './adopted-sessions.ts';
+import { importSessions, namesOf } from './imported-sessions.ts';
 import { ConnectionHosts } from './hosts.ts';
 import { Outbox } from './outbox.ts';
 import type {

@@ -25,7 +25,7 @@ import type {
   Shard,
   Steps,
 } from '../shard.ts';
-import { CARRIED, importQueues } from './adopted-queues.ts';
+import { CARRIED, importQueues } from './imported-queues.ts';
 import { JobNotes } from './job-notes.ts';
 import { PermitWaits } from './permit-waits.ts';
 import { PARTITIONS_PER_CALL_MAX } from './share-calls.ts';

@@ -19,10 +19,10 @@ import type {
 import { checkGroupId } from '@relevo/coordination/groups/heartbeat-checks';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { Caller } from '@relevo/services/core/caller';
-import type { ReadIsolation } from '@relevo/services/core/fetches';
-import { asApiError } from '@relevo/services/relay/plain-consumer';
+import type { ReadIsolation } from '@relevo/services/core/fetch-request-handler';
+import { asApiError } from '@relevo/services/relay/relay-consumer';
 import type { NextOffset } from '@relevo/services/relay/records';
-import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '../log-offsets.ts';
+import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '../log-offset-lookup.ts';
 import { GroupMember } from './group-member.ts';
 import type { GroupMemberDeps } from './group-member.ts';
 import { GroupPartitionReader } from './group-reader.ts';

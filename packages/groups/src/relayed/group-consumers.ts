@@ -8,7 +8,7 @@ import { GROUP_MEMBER_STREAM } from '@relevo/node/peers/calls/groups';
 import { legacyMemberStream } from '@relevo/node/peers/member-calls';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import type { GroupMemberStreams } from '../group-members.ts';
+import type { GroupMemberStreams } from '../group-member-streams.ts';
 import { GroupConsumer } from './group-consumer.ts';
 import type { GroupConsumeRequest, GroupConsumerDeps, GroupSink } from './group-consumer.ts';
 

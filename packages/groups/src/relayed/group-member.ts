@@ -26,10 +26,10 @@ import type {
 } from '@relevo/coordination/groups/group-calls';
 import type { BrokerStream } from '@relevo/node/peers/broker-calls';
 import type { MemberAnswer, MemberCall } from '@relevo/node/peers/calls/groups';
-import { MultiplexedLink } from '@relevo/node/peers/link';
+import { MultiplexedLink } from '@relevo/node/peers/multiplexed-link';
 import type { TopicLookupDeps } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import { asApiError } from '@relevo/services/relay/plain-consumer';
+import { asApiError } from '@relevo/services/relay/relay-consumer';
 import { clientIdentityOf } from '../group-service.ts';
 import type { GroupService } from '../group-service.ts';
 

@@ -13,8 +13,8 @@ import type { Caller } from '@relevo/services/core/caller';
 import { LogTruncatedError } from '@relevo/services/relay/records';
 import type { RelayConsumerHandle, NextOffset } from '@relevo/services/relay/records';
 import type { Relay } from '@relevo/services/relay/relay';
-import { EARLIEST_TIMESTAMP } from '../log-offsets.ts';
-import type { LogOffsetLookup } from '../log-offsets.ts';
+import { EARLIEST_TIMESTAMP } from '../log-offset-lookup.ts';
+import type { LogOffsetLookup } from '../log-offset-lookup.ts';
 
 export interface GroupPartitionReaderDeps {
   readonly clock: Clock;

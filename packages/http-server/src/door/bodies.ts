@@ -7,11 +7,14 @@ import type { ThreadClient } from '@relevo/base/thread-usage';
 import { whyJsonTooComplex } from '@relevo/http-api/json-text';
 import { BODIES_BYTES_MAX } from '@relevo/http-api/limits';
 import type { CompressionCodecs } from '@relevo/record/compression';
-import { LIGHT_PRODUCER_BYTES_MAX, fillLimitFor } from '@relevo/services/core/producer-gate';
+import {
+  LIGHT_PRODUCER_BYTES_MAX,
+  fillLimitFor,
+} from '@relevo/services/core/producer-backpressure';
 import { sniffContentCoding, parseContentEncoding, decompress } from './content-codings.ts';
 import { invalidRequestError } from './problems.ts';
-import { tooManyLargeRequests } from './uploads.ts';
-import type { UploadLimiter } from './uploads.ts';
+import { tooManyLargeRequests } from './upload-limiter.ts';
+import type { UploadLimiter } from './upload-limiter.ts';
 import { whenClosed } from './when-closed.ts';
 
 export class RequestBodyReader {

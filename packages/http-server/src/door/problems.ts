@@ -5,7 +5,7 @@ import type { ErrorCode, GrpcStatus } from '@relevo/base/errors';
 import type { Logger } from '@relevo/base/ports';
 import type { Problem } from '@relevo/http-api/api';
 import { BrokersDownError } from '@relevo/services/core/admin';
-import { IdempotencyKeyReusedError } from '@relevo/services/relay/keyed-sends';
+import { IdempotencyKeyReusedError } from '@relevo/services/relay/idempotent-sends';
 import { errorCodes } from 'fastify';
 
 const STATUSES: Partial<Record<GrpcStatus, number>> = {

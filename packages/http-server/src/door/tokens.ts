@@ -11,9 +11,9 @@ import { parseTime } from '@relevo/http-api/time';
 import type { SearchCoverage, SkippedRange } from '@relevo/node/peers/calls/search';
 import type { TakenRanges } from '@relevo/node/peers/calls/stateless';
 import { z } from 'zod';
-import type { DeadLetterCursor } from '../inspection/dead-letters.ts';
-import type { JobLock } from '../stateless/job-takes.ts';
-import type { PartitionPositions, PageStart } from '../stateless/pages.ts';
+import type { DeadLetterCursor } from '../inspection/dead-letter-reader.ts';
+import type { JobLock } from '../stateless/http-queue-worker.ts';
+import type { PartitionPositions, PageStart } from '../stateless/record-pager.ts';
 import { invalidRequestError } from './problems.ts';
 
 export interface Cursor {

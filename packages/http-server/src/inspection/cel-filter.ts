@@ -13,7 +13,7 @@ import { typedKeyOf } from '@relevo/domain/typed-key';
 import { unquoteJsonString } from '../stateless/record-codec.ts';
 import type { DecodedRecord } from '../stateless/record-codec.ts';
 import { MIXED_NUMBER_ARITHMETIC, celMapOf, celValueOf, markJsonDivisions } from './cel-json.ts';
-import { FilterTimeoutError } from './scanner.ts';
+import { FilterTimeoutError } from './record-scanner.ts';
 
 /**
  * How long a CEL expression may block the event loop. This is well below the time after which other

@@ -12,7 +12,7 @@ import type { TopicLookupDeps } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { redriveBacklogs, openTransactionWarning } from './redrive-positions.ts';
 import type { RedriveBacklog, RedrivePositionsDeps } from './redrive-positions.ts';
-import type { RecordScanner } from './scanner.ts';
+import type { RecordScanner } from './record-scanner.ts';
 
 const SCAN_MS = 1_000;
 /**

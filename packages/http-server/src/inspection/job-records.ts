@@ -2,9 +2,9 @@
 import { ApiError } from '@relevo/base/errors';
 import type { Clock } from '@relevo/base/ports';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
-import type { PartitionAddress } from '@relevo/services/core/topics';
+import type { PartitionAddress } from '@relevo/services/core/topic-metadata-service';
 import type { DecodedRecord } from '../stateless/record-codec.ts';
-import type { RecordScanner } from './scanner.ts';
+import type { RecordScanner } from './record-scanner.ts';
 
 const READ_BYTES = 256 * 1024;
 const READ_MS = 1_500;

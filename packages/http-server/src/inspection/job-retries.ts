@@ -21,8 +21,8 @@ import type { ShareIo } from '@relevo/queues/shares/share-io';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import { withRetries } from '@relevo/services/core/failover-retries';
-import type { PartitionAddress } from '@relevo/services/core/topics';
-import type { IdempotentSends } from '@relevo/services/relay/keyed-sends';
+import type { PartitionAddress } from '@relevo/services/core/topic-metadata-service';
+import type { IdempotentSends } from '@relevo/services/relay/idempotent-sends';
 import { openTransactionWarning } from './redrive-positions.ts';
 import type { RedriveService, RedriveServiceDeps } from './redrives.ts';
 

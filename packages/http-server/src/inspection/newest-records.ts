@@ -4,19 +4,19 @@
  */
 import type { Clock } from '@relevo/base/ports';
 import type { LiveTopic } from '@relevo/controller/image';
-import type { LogOffsetLookup } from '@relevo/groups/log-offsets';
+import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
 import type { ConsumedRecord } from '@relevo/node/peers/calls/records';
 import type { OffsetRange, SkippedRange } from '@relevo/node/peers/calls/search';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import type { ReadIsolation } from '@relevo/services/core/fetches';
+import type { ReadIsolation } from '@relevo/services/core/fetch-request-handler';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
 import { maxEncodedSize } from '@relevo/services/relay/consumed-messages';
 import { copyRecord } from '@relevo/services/relay/decoded-batches';
-import { PAGE_BYTES } from '../stateless/pages.ts';
-import type { RecordPager } from '../stateless/pages.ts';
+import { PAGE_BYTES } from '../stateless/record-pager.ts';
+import type { RecordPager } from '../stateless/record-pager.ts';
 import { mergeSkippedRanges, skippedRange, skippedPartition } from '../stateless/skipped.ts';
-import type { RecordScanner } from './scanner.ts';
+import type { RecordScanner } from './record-scanner.ts';
 
 /**
  * How many offsets are read at a time when a partition is read backwards. This window starts at

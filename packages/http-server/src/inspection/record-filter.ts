@@ -6,7 +6,7 @@ import type { SearchFilter } from '@relevo/node/peers/calls/search';
 import { unquoteJsonString } from '../stateless/record-codec.ts';
 import type { DecodedKeyOrValue, DecodedRecord } from '../stateless/record-codec.ts';
 import { jsonFieldEquals } from './field-filter.ts';
-import type { ScanVisitor } from './scanner.ts';
+import type { ScanVisitor } from './record-scanner.ts';
 
 const BACKSLASH = 0x5c;
 const QUOTE_OR_ESCAPE = /"|\\(?:u[\da-fA-F]{4}|["\\/bfnrt])/g;

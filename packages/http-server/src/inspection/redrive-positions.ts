@@ -9,8 +9,8 @@ import type { LiveTopic } from '@relevo/controller/image';
 import { NO_MEMBER } from '@relevo/groups/group-service';
 import type { GroupCoordinatorAccess } from '@relevo/node/coordinators/group-host';
 import type { OffsetRange } from '@relevo/node/peers/calls/search';
-import type { RecordPager } from '../stateless/pages.ts';
-import type { Scan } from './scanner.ts';
+import type { RecordPager } from '../stateless/record-pager.ts';
+import type { Scan } from './record-scanner.ts';
 
 export interface RedrivePositionsDeps {
   readonly groups: GroupCoordinatorAccess;

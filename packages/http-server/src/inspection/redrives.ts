@@ -30,18 +30,18 @@ import type { Caller } from '@relevo/services/core/caller';
 import { withRetries } from '@relevo/services/core/failover-retries';
 import type { RetryDeps } from '@relevo/services/core/failover-retries';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
-import { buildBatch } from '@relevo/services/relay/plain-jobs';
+import { buildBatch } from '@relevo/services/relay/partition-writes';
 import { splitIntoBatches } from '@relevo/services/relay/portions';
 import type { Relay } from '@relevo/services/relay/relay';
-import type { TransactionService } from '@relevo/transactions/services/transactions';
-import { defineCoordinatorCall } from '../stateless/group-takes.ts';
-import { checkPartition } from '../stateless/pages.ts';
-import type { RecordPager } from '../stateless/pages.ts';
+import type { TransactionService } from '@relevo/transactions/services/transaction-service';
+import { defineCoordinatorCall } from '../stateless/http-group-consumer.ts';
+import { checkPartition } from '../stateless/record-pager.ts';
+import type { RecordPager } from '../stateless/record-pager.ts';
 import { redriveBacklogs, redriveProgressGroupId } from './redrive-positions.ts';
 import type { RedriveBacklog } from './redrive-positions.ts';
-import { RedriveBatches, errorFilterOf } from './redrive-steps.ts';
-import type { RedriveSelection, RedriveBatch } from './redrive-steps.ts';
-import type { RecordScanner } from './scanner.ts';
+import { RedriveBatches, errorFilterOf } from './redrive-batches.ts';
+import type { RedriveSelection, RedriveBatch } from './redrive-batches.ts';
+import type { RecordScanner } from './record-scanner.ts';
 
 const STEP_RECORDS = 500;
 /**

@@ -9,8 +9,8 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { Clock } from '@relevo/base/ports';
 import type { LiveTopic } from '@relevo/controller/image';
 import { guessTypedKey } from '@relevo/domain/typed-key';
-import { EARLIEST_TIMESTAMP } from '@relevo/groups/log-offsets';
-import type { LogOffsetLookup } from '@relevo/groups/log-offsets';
+import { EARLIEST_TIMESTAMP } from '@relevo/groups/log-offset-lookup';
+import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
 import type {
   SearchCoverage,
@@ -26,13 +26,13 @@ import type { Caller } from '@relevo/services/core/caller';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
 import { maxEncodedSize } from '@relevo/services/relay/consumed-messages';
 import { copyRecord } from '@relevo/services/relay/decoded-batches';
-import { PAGE_BYTES, checkPartition } from '../stateless/pages.ts';
+import { PAGE_BYTES, checkPartition } from '../stateless/record-pager.ts';
 import { jsonBytesOf } from '../stateless/record-codec.ts';
 import type { DecodedRecord, SchemaRecordCodec } from '../stateless/record-codec.ts';
 import { mergeSkippedRanges, skippedRange } from '../stateless/skipped.ts';
 import { compileSearchFilter } from './record-filter.ts';
-import { FilterTimeoutError } from './scanner.ts';
-import type { RecordScanner, ScanVisitor } from './scanner.ts';
+import { FilterTimeoutError } from './record-scanner.ts';
+import type { RecordScanner, ScanVisitor } from './record-scanner.ts';
 
 /** How long a leader may take to answer, beyond the time budget of the search. */
 const ANSWER_MS = 10_000;

@@ -8,7 +8,7 @@ import type { GroupService } from '@relevo/groups/group-service';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import { INTERNAL_CALLER, type TopicLookupDeps } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
-import type { ClusterOverview } from './overview.ts';
+import type { ClusterOverview } from './cluster-overview.ts';
 
 const GROUPS_AT_ONCE = 32;
 

@@ -1,16 +1,16 @@
 /** Creates the services for HTTP clients, which may send each request to a different broker. */
 import type { NodeComponent } from '@relevo/node/component';
-import type { IdempotentSends } from '@relevo/services/relay/keyed-sends';
+import type { IdempotentSends } from '@relevo/services/relay/idempotent-sends';
 import { GroupOffsetLeases } from './group-leases.ts';
 import type { GroupOffsetLeasesDeps } from './group-leases.ts';
-import { HttpGroupConsumer } from './group-takes.ts';
-import type { HttpGroupConsumerDeps } from './group-takes.ts';
-import { HttpQueueWorker } from './job-takes.ts';
-import type { HttpQueueWorkerDeps } from './job-takes.ts';
-import { RecordPager } from './pages.ts';
-import type { RecordPagerDeps } from './pages.ts';
-import { TopicPurger } from './purges.ts';
-import type { TopicPurgerDeps } from './purges.ts';
+import { HttpGroupConsumer } from './http-group-consumer.ts';
+import type { HttpGroupConsumerDeps } from './http-group-consumer.ts';
+import { HttpQueueWorker } from './http-queue-worker.ts';
+import type { HttpQueueWorkerDeps } from './http-queue-worker.ts';
+import { RecordPager } from './record-pager.ts';
+import type { RecordPagerDeps } from './record-pager.ts';
+import { TopicPurger } from './topic-purger.ts';
+import type { TopicPurgerDeps } from './topic-purger.ts';
 import { SchemaRecordCodec } from './record-codec.ts';
 import type { SchemaRecordCodecDeps } from './record-codec.ts';
 

@@ -26,9 +26,9 @@ import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
-import type { SchemaIds } from '@relevo/services/relay/keyed-sends';
+import type { SchemaIds } from '@relevo/services/relay/idempotent-sends';
 import type { PlainRecord } from '@relevo/services/relay/records';
-import type { SchemaService } from '@relevo/services/schemas/schemas';
+import type { SchemaService } from '@relevo/services/schemas/schema-service';
 
 const PARTS = ['key', 'value'] as const;
 /** Time limit for decoding a response's records. It is short, so that share group locks do not expire meanwhile. */

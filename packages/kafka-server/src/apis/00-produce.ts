@@ -24,9 +24,9 @@ import {
   MAGIC_AT,
   sizeInBytesAt,
 } from '@relevo/record/batch-header';
-import type { AppendOutcome, AppendRefusal } from '@relevo/services/core/produces';
+import type { AppendOutcome, AppendRefusal } from '@relevo/services/core/produce-request-handler';
 import { REQUEST_ENTRIES_MAX } from '@relevo/services/core/request-limits';
-import type { Refusal } from '@relevo/services/core/topics';
+import type { Refusal } from '@relevo/services/core/topic-metadata-service';
 import type { ApiDeps } from '../api-deps.ts';
 import { defineApiWithCallback } from '../api.ts';
 import type { KafkaApi, KafkaCall, Respond } from '../api.ts';

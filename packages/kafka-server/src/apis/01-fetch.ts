@@ -12,7 +12,10 @@ import {
   partitionData,
 } from '@relevo/kafka-protocol/gen/fetch-response';
 import type { FetchResponse, PartitionData } from '@relevo/kafka-protocol/gen/fetch-response';
-import type { FetchOutcome, PartitionFetchOutcome } from '@relevo/services/core/fetches';
+import type {
+  FetchOutcome,
+  PartitionFetchOutcome,
+} from '@relevo/services/core/fetch-request-handler';
 import type { ApiDeps } from '../api-deps.ts';
 import { defineApiWithCallback } from '../api.ts';
 import type { KafkaApi, KafkaCall } from '../api.ts';

@@ -12,10 +12,13 @@ import {
   metadataResponseTopic,
 } from '@relevo/kafka-protocol/gen/metadata-response';
 import type { MetadataResponse } from '@relevo/kafka-protocol/gen/metadata-response';
-import type { CreateInternalTopic } from '@relevo/services/core/auto-topics';
+import type { CreateInternalTopic } from '@relevo/services/core/topic-auto-creator';
 import { checkCount } from '@relevo/services/core/request-limits';
-import { MetadataResponseCache } from '@relevo/services/core/shared-answers';
-import type { DescribedMetadata, RequestedTopic } from '@relevo/services/core/topics';
+import { MetadataResponseCache } from '@relevo/services/core/metadata-response-cache';
+import type {
+  DescribedMetadata,
+  RequestedTopic,
+} from '@relevo/services/core/topic-metadata-service';
 import type { ApiDeps } from '../api-deps.ts';
 import { defineApi } from '../api.ts';
 import type { Endpoint, KafkaApi, KafkaCall } from '../api.ts';

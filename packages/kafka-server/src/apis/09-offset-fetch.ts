@@ -29,9 +29,9 @@ import type { KafkaApi, KafkaCall } from '../api.ts';
 import { kafkaErrorCode, wireErrorOf } from '../error-numbers.ts';
 import { groupServiceFor, withCoordinatorErrorCodes } from '../group-api.ts';
 import type { GroupApiDeps } from '../group-api.ts';
-import { processInSlices } from '../in-parts.ts';
-import type { SlicedWorkDeps } from '../in-parts.ts';
-import { mergeByKey } from '../joined.ts';
+import { processInSlices } from '../in-slices.ts';
+import type { SlicedWorkDeps } from '../in-slices.ts';
+import { mergeByKey } from '../merge-by-key.ts';
 
 /** The first OffsetFetch version with an error for the whole group, not only per partition. */
 const WITH_ERROR = 2;

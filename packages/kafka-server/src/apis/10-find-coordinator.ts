@@ -13,7 +13,7 @@ import type {
   FindCoordinatorResponse,
 } from '@relevo/kafka-protocol/gen/find-coordinator-response';
 import { distinct } from '@relevo/services/core/request-limits';
-import type { TransactionService } from '@relevo/transactions/services/transactions';
+import type { TransactionService } from '@relevo/transactions/services/transaction-service';
 import { defineApi } from '../api.ts';
 import type { Endpoint, KafkaApi, KafkaCall } from '../api.ts';
 import type { BrokerEndpoints } from '../endpoints.ts';

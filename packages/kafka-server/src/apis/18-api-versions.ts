@@ -13,7 +13,7 @@ import {
 import type { ApiVersion } from '@relevo/kafka-protocol/gen/api-versions-response';
 import { ApiVersionsApi } from '@relevo/kafka-protocol/gen/apis';
 import { MIRROR_CLIENT_ID, MirrorSourceApi } from '@relevo/kafka-protocol/mirror-source-api';
-import type { TopicMetadataService } from '@relevo/services/core/topics';
+import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';

@@ -6,7 +6,7 @@
  */
 import { InitProducerIdApi } from '@relevo/kafka-protocol/gen/apis';
 import { initProducerIdResponse } from '@relevo/kafka-protocol/gen/init-producer-id-response';
-import type { TransactionService } from '@relevo/transactions/services/transactions';
+import type { TransactionService } from '@relevo/transactions/services/transaction-service';
 import type { ApiDeps } from '../api-deps.ts';
 import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';

@@ -33,7 +33,7 @@ import type { ConfigEntry } from '../config-entries.ts';
 import { resourceKey } from '../config-resources.ts';
 import { handleEntries } from '../entries.ts';
 import type { WireError } from '../error-numbers.ts';
-import { processInSlices } from '../in-parts.ts';
+import { processInSlices } from '../in-slices.ts';
 
 /** About how many settings a topic has. Each costs as much as a partition does elsewhere. */
 const TOPIC_SETTINGS = 50;

@@ -4,7 +4,7 @@ import type { ReassignablePartition } from '@relevo/kafka-protocol/gen/alter-par
 import { alterPartitionReassignmentsResponse } from '@relevo/kafka-protocol/gen/alter-partition-reassignments-response';
 import type { ReassignablePartitionResponse } from '@relevo/kafka-protocol/gen/alter-partition-reassignments-response';
 import { AlterPartitionReassignmentsApi } from '@relevo/kafka-protocol/gen/apis';
-import type { MoveOutcome } from '@relevo/services/core/moves';
+import type { MoveOutcome } from '@relevo/services/core/reassignment-service';
 import type { ApiDeps } from '../api-deps.ts';
 import { defineApi } from '../api.ts';
 import type { KafkaApi, KafkaClient } from '../api.ts';

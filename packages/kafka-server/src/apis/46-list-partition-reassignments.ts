@@ -2,7 +2,7 @@
 import { ListPartitionReassignmentsApi } from '@relevo/kafka-protocol/gen/apis';
 import { listPartitionReassignmentsResponse } from '@relevo/kafka-protocol/gen/list-partition-reassignments-response';
 import type { OngoingPartitionReassignment } from '@relevo/kafka-protocol/gen/list-partition-reassignments-response';
-import type { Reassignment } from '@relevo/services/core/moves';
+import type { Reassignment } from '@relevo/services/core/reassignment-service';
 import type { ApiDeps } from '../api-deps.ts';
 import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';

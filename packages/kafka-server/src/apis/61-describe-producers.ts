@@ -18,8 +18,8 @@ import type { ApiDeps } from '../api-deps.ts';
 import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
-import { processInSlices } from '../in-parts.ts';
-import { mergeByKey } from '../joined.ts';
+import { processInSlices } from '../in-slices.ts';
+import { mergeByKey } from '../merge-by-key.ts';
 import { errorCodeForTopicName } from '../topic-names.ts';
 
 export const describeProducers = (deps: ApiDeps): KafkaApi =>

@@ -9,7 +9,7 @@ import {
 } from '@relevo/kafka-protocol/gen/describe-topic-partitions-response';
 import type { Cursor } from '@relevo/kafka-protocol/gen/describe-topic-partitions-response';
 import { distinct } from '@relevo/services/core/request-limits';
-import type { MissingTopic, Topic } from '@relevo/services/core/topics';
+import type { MissingTopic, Topic } from '@relevo/services/core/topic-metadata-service';
 import type { ApiDeps } from '../api-deps.ts';
 import { defineApi } from '../api.ts';
 import type { KafkaApi } from '../api.ts';

@@ -13,14 +13,14 @@ import type { ListTransactionsResponse } from '@relevo/kafka-protocol/gen/list-t
 import type { Caller } from '@relevo/services/core/caller';
 import type { Operation } from '@relevo/services/core/operations';
 import { checkCount } from '@relevo/services/core/request-limits';
-import type { RoutedRequest, RequestRouter } from '@relevo/services/core/routing';
+import type { RoutedRequest, RequestRouter } from '@relevo/services/core/request-router';
 import { logFieldsOf } from '../api.ts';
 import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
 import { wireErrorOf } from '../error-numbers.ts';
-import { sendToBrokers } from './ask-all.ts';
-import type { SendToBrokersDeps } from './ask-all.ts';
-import { withHandler } from './ask.ts';
-import type { RequestSender } from './ask.ts';
+import { sendToBrokers } from './send-to-brokers.ts';
+import type { SendToBrokersDeps } from './send-to-brokers.ts';
+import { withHandler } from './request-sender.ts';
+import type { RequestSender } from './request-sender.ts';
 
 /** The APIs whose requests name a single group, by API key, with the operation to authorize. */
 const OF_ONE_GROUP: Readonly<Record<number, Operation>> = {

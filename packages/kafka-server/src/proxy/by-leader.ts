@@ -18,10 +18,10 @@ import { offsetForLeaderEpochResponse } from '@relevo/kafka-protocol/gen/offset-
 import type { OffsetForLeaderEpochResponse } from '@relevo/kafka-protocol/gen/offset-for-leader-epoch-response';
 import type { Operation } from '@relevo/services/core/operations';
 import type { KafkaApi } from '../api.ts';
-import { sendToBrokers } from './ask-all.ts';
-import type { SendToBrokersDeps } from './ask-all.ts';
-import { withHandler } from './ask.ts';
-import type { RequestSender } from './ask.ts';
+import { sendToBrokers } from './send-to-brokers.ts';
+import type { SendToBrokersDeps } from './send-to-brokers.ts';
+import { withHandler } from './request-sender.ts';
+import type { RequestSender } from './request-sender.ts';
 import { splitPartitionsByBroker, splitTopicsByBroker } from './leaders.ts';
 
 interface WithTopics {

@@ -22,12 +22,12 @@ import type {
 } from '@relevo/kafka-protocol/gen/fetch-response';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
-import type { RequestRouter } from '@relevo/services/core/routing';
+import type { RequestRouter } from '@relevo/services/core/request-router';
 import type { KafkaApi, KafkaCall, Respond } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
-import { mergeByKey } from '../joined.ts';
-import { withHandler } from './ask.ts';
-import type { RequestSender } from './ask.ts';
+import { mergeByKey } from '../merge-by-key.ts';
+import { withHandler } from './request-sender.ts';
+import type { RequestSender } from './request-sender.ts';
 import type { ForwardedOutcome } from './forwarding.ts';
 import { splitPartitionsByBroker } from './leaders.ts';
 

@@ -10,8 +10,8 @@ import type { Logger, MessageStream, Route } from '@relevo/base/ports';
 import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
 import { CALLER_SCHEMA } from '@relevo/node/peers/calls/common';
 import { validateAgainstSchema } from '@relevo/node/peers/calls/schema';
-import { NoAnswerError } from '@relevo/node/peers/connections';
-import type { MultiplexedLink } from '@relevo/node/peers/link';
+import { NoAnswerError } from '@relevo/node/peers/broker-connections';
+import type { MultiplexedLink } from '@relevo/node/peers/multiplexed-link';
 import {
   KafkaForwardingService,
   forwardedRequest,
@@ -19,7 +19,7 @@ import {
 } from '@relevo/rpc/gen/cluster/kafka-forwarding';
 import type { ForwardedRequest, ForwardedResponse } from '@relevo/rpc/gen/cluster/kafka-forwarding';
 import type { Caller } from '@relevo/services/core/caller';
-import type { ProduceRequestHandler } from '@relevo/services/core/produces';
+import type { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
 import { FORWARDING_BYTES, kafkaCaller } from '../api.ts';
 import type { KafkaApi, KafkaCall, KafkaClient } from '../api.ts';
 

@@ -6,7 +6,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import type { KafkaApi } from '../api.ts';
 import { CONFIG_RESOURCE_TYPE } from '../config-entries.ts';
 import type { ConfigResource } from '../config-resources.ts';
-import { withHandler } from './ask.ts';
+import { withHandler } from './request-sender.ts';
 
 /** The API keys of DescribeConfigs, AlterConfigs and IncrementalAlterConfigs. */
 const OF_SETTINGS: ReadonlySet<number> = new Set([32, 33, 44]);

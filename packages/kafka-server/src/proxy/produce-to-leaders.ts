@@ -20,12 +20,12 @@ import type {
   ProduceResponse,
   TopicProduceResponse,
 } from '@relevo/kafka-protocol/gen/produce-response';
-import type { RequestRouter } from '@relevo/services/core/routing';
+import type { RequestRouter } from '@relevo/services/core/request-router';
 import type { KafkaApi, KafkaCall, KafkaClient, Respond } from '../api.ts';
 import { kafkaErrorCode } from '../error-numbers.ts';
-import { mergeByKey } from '../joined.ts';
-import { withHandler } from './ask.ts';
-import type { RequestSender } from './ask.ts';
+import { mergeByKey } from '../merge-by-key.ts';
+import { withHandler } from './request-sender.ts';
+import type { RequestSender } from './request-sender.ts';
 import type { ForwardedOutcome } from './forwarding.ts';
 import { splitTopicsByBroker } from './leaders.ts';
 

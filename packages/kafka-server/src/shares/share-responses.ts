@@ -6,7 +6,7 @@ import type {
   NodeEndpoint,
 } from '@relevo/kafka-protocol/gen/share-fetch-response';
 import type { ShareSessions } from '@relevo/queues/services/share-sessions';
-import type { PartitionAddress, Refusal } from '@relevo/services/core/topics';
+import type { PartitionAddress, Refusal } from '@relevo/services/core/topic-metadata-service';
 import type { KafkaCall } from '../api.ts';
 import type { BrokerEndpoints } from '../endpoints.ts';
 import { kafkaErrorCode, truncateMessage } from '../error-numbers.ts';

@@ -24,8 +24,8 @@ import type { Incarnation } from '@relevo/base/incarnation';
 import { DiskError } from '@relevo/base/ports';
 import type { Clock, Crc32c, Disk, Logger } from '@relevo/base/ports';
 import { Semaphore } from '@relevo/base/semaphore';
-import { takeCleanShutdownFile, writeCleanShutdownFile } from './clean-mark.ts';
-import type { CleanShutdownCheck, LogEnd } from './clean-mark.ts';
+import { takeCleanShutdownFile, writeCleanShutdownFile } from './clean-shutdown.ts';
+import type { CleanShutdownCheck, LogEnd } from './clean-shutdown.ts';
 import { DirectoryNames } from '../files/directory-names.ts';
 import { DirectoryOffsets } from './directory-offsets.ts';
 import {

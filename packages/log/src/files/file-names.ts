@@ -15,7 +15,7 @@ export const TRANSACTION_INDEX_SUFFIX = '.txnindex';
 export const SNAPSHOT_SUFFIX = '.snapshot';
 /**
  * The suffix of the empty file `N.synced`, which proves that all records before the segment with
- * base offset N were synced; see `known-extent.ts`.
+ * base offset N were synced; see `required-range.ts`.
  */
 export const SYNCED_SUFFIX = '.synced';
 /**

@@ -14,7 +14,7 @@ import type { JournalFile } from './journal-file.ts';
 import { JournalFiles } from './journal-files.ts';
 import type { FoundLog, JournalReader, ReaderDeps } from './journal-reader.ts';
 import { completeSegments, recordsOf, replay } from './replay.ts';
-import { WriteBufferPool } from './tails.ts';
+import { WriteBufferPool } from './write-buffer-pool.ts';
 import { JournalBackedFile, JournalBackedMemory } from './journal-backed-file.ts';
 
 /**

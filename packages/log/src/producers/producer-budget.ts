@@ -13,7 +13,7 @@
  * (see `isLastingProducerId`).
  */
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
-import { rateLimitedLogger } from '@relevo/base/limited-logger';
+import { rateLimitedLogger } from '@relevo/base/rate-limited-logger';
 import type { Logger, Ports } from '@relevo/base/ports';
 import type { StateBudgets } from '@relevo/base/state-budgets';
 import { ENTRY_BYTES } from './producer-entry.ts';

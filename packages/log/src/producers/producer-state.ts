@@ -30,7 +30,7 @@ import { bytesOf, hasSequence } from './producer-entry.ts';
 import type { ProducerBatch, ProducerBatchHeader, ProducerEntry } from './producer-entry.ts';
 import { ProducerHistory } from './producer-history.ts';
 import type { OffsetAge } from './producer-history.ts';
-import { EVICTED_SUMMARY_ID, mayRepeat, addToEvictedSummary } from './shed-producers.ts';
+import { EVICTED_SUMMARY_ID, mayRepeat, addToEvictedSummary } from './evicted-producers.ts';
 import { TransactionState } from './transaction-state.ts';
 import type { EndedTransaction, OpenTransaction, StoredMarker } from './transaction-state.ts';
 

@@ -3,7 +3,7 @@
  * the data directory's checkpoint, which is written only from time to time. A truncation cannot
  * wait for that: after a crash, the removed records would count as damage. So it first writes the
  * file `truncation-checkpoint` to the log's directory, durably. The file limits what the log must
- * contain (`known-extent.ts`) until the checkpoints are written. Its lines:
+ * contain (`required-range.ts`) until the checkpoints are written. Its lines:
  *
  *     to 300           everything from offset 300 on may be missing
  *     anew             the log may have been emptied and may start at any offset

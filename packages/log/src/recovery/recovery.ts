@@ -7,7 +7,7 @@
  * (`recovery-start.ts`). From there on all batches are read and their CRCs checked. If a batch is
  * invalid and below the recovery point, the log is corrupt and does not open. Above the recovery
  * point, `torn-tail.ts` tells an interrupted write, which is truncated, from damage, which is
- * corruption too. Everything that is kept is synced before it is used. `known-extent.ts` defines
+ * corruption too. Everything that is kept is synced before it is used. `required-range.ts` defines
  * what the log must contain. Batches that no producer snapshot covers are always checked.
  */
 import type { Offset } from '@relevo/base/ids';
@@ -33,8 +33,8 @@ import {
   parseOffsetFileName,
 } from '../files/file-names.ts';
 import { CompactionGaps, readGaps } from '../files/gaps.ts';
-import { requiredOffsetRange } from './known-extent.ts';
-import type { RequiredOffsetRange } from './known-extent.ts';
+import { requiredOffsetRange } from './required-range.ts';
+import type { RequiredOffsetRange } from './required-range.ts';
 import { LeaderEpochCache } from '../files/leader-epoch-cache.ts';
 import { LogError } from '../files/log-error.ts';
 import type { RecoveryOptions } from '../segment/log-types.ts';

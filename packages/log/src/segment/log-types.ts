@@ -10,7 +10,7 @@ import type { SegmentCache } from './segment-cache.ts';
 import type { Step } from '../files/steps.ts';
 import type { Decompressor } from './time-lookup.ts';
 import type { JournalAccount } from '../journal/journal-account.ts';
-import type { WriteBufferPool } from '../journal/tails.ts';
+import type { WriteBufferPool } from '../journal/write-buffer-pool.ts';
 import type { JournalBackedFile, JournalBackedMemory } from '../journal/journal-backed-file.ts';
 
 export interface RecoveryOptions {

@@ -23,8 +23,8 @@ import {
 } from '../files/file-names.ts';
 import type { CompactionGaps } from '../files/gaps.ts';
 import { LogError, isDiskError } from '../files/log-error.ts';
-import { WriteBufferedFile } from '../journal/tailed-file.ts';
-import type { WriteBufferOwner } from '../journal/tailed-file.ts';
+import { WriteBufferedFile } from '../journal/write-buffered-file.ts';
+import type { WriteBufferOwner } from '../journal/write-buffered-file.ts';
 import type { TransactionMarker } from './markers.ts';
 import { OffsetIndex } from './offset-index.ts';
 import { PositionHints } from './position-hints.ts';

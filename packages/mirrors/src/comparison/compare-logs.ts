@@ -15,8 +15,8 @@ import { KeyDigest, SECRET_BYTES } from '@relevo/log/compaction/key-digest';
 import { MAGIC_AT, sequenceAfter } from '@relevo/record/batch-header';
 import { decodeControlBatch } from '@relevo/record/control-batch';
 import { verifyCrc } from '@relevo/record/validate';
-import { LatestValuesByKey } from './last-values.ts';
-import type { KeyVersion } from './last-values.ts';
+import { LatestValuesByKey } from './latest-values-by-key.ts';
+import type { KeyVersion } from './latest-values-by-key.ts';
 import { LogCursor } from './log-cursor.ts';
 import type { ComparedLog, LogCursorDeps } from './log-cursor.ts';
 

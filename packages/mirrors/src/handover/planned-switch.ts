@@ -8,18 +8,18 @@ import { sleep } from '@relevo/base/sleep';
 import { topicsOfMirror } from '@relevo/controller/parts/mirrors';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
 import { FROZEN_SETTING } from '@relevo/controller/topics/topic-state';
-import { problemTextOf, withRetryAdvice } from '@relevo/domain/passing-states';
+import { problemTextOf, withRetryAdvice } from '@relevo/domain/transient-errors';
 import { IncrementalAlterConfigsApi } from '@relevo/kafka-protocol/gen/apis';
 import type { MirrorPlan } from '@relevo/rpc/gen/client/mirrors';
 import { formatFinding } from '../copy-support.ts';
-import { haltReason } from '../link.ts';
-import type { MirrorLink } from '../link.ts';
+import { haltReason } from '../mirror-link.ts';
+import type { MirrorLink } from '../mirror-link.ts';
 import {
   sendRelevoRequest,
   describeAtSource,
   NEEDS_RELEVO_MESSAGE,
 } from '../moments/ask-source.ts';
-import { deletedCopyWarnings } from '../plans.ts';
+import { deletedCopyWarnings } from '../mirror-plans.ts';
 import { schemaContextWarnings } from '../topic-contexts.ts';
 import type { RunningMirror, RunningMirrorDeps } from '../running-mirror.ts';
 import { fetchSourceOffsets, selectedTopics, unusableTopicReason } from '../source-topics.ts';

@@ -3,7 +3,7 @@
  * Finds the topics that both clusters have, and the offsets at which their logs diverge.
  */
 import { Semaphore } from '@relevo/base/semaphore';
-import { STRANDED_PREFIX } from '@relevo/domain/saved-topics';
+import { STRANDED_PREFIX } from '@relevo/domain/stranded-topics';
 import type { TopicTransition } from '@relevo/controller/mirrors/mirror-changes';
 import { NO_TRUNCATION } from '@relevo/controller/mirrors/mirror-moments';
 import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
@@ -13,17 +13,17 @@ import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
 import { firstTimeline, forkBetween } from '@relevo/domain/timeline';
 import type { MirrorPlan } from '@relevo/rpc/gen/client/mirrors';
 import type { DescribedTopic } from '@relevo/rpc/gen/cluster/mirror-source';
-import { notAdopted } from '../coordinator.ts';
+import { notAdopted } from '../mirror-coordinator.ts';
 import { formatFinding } from '../copy-support.ts';
 import { formatOffsetCount } from '../leftovers.ts';
-import type { MirrorLink } from '../link.ts';
+import type { MirrorLink } from '../mirror-link.ts';
 import { describeAtSource, NEEDS_RELEVO_MESSAGE } from '../moments/ask-source.ts';
-import { planMirrorDefinition } from '../plans.ts';
-import type { MirrorPlansDeps } from '../plans.ts';
+import { planMirrorDefinition } from '../mirror-plans.ts';
+import type { MirrorPlansDeps } from '../mirror-plans.ts';
 import { fetchSourceOffsets, selectedTopics } from '../source-topics.ts';
 import { undefinedOnApiError } from '../source/source.ts';
 import type { SourceMetadata } from '../source/source.ts';
-import { countOffsets, planPartitionRejoin, rejoinWarnings } from './rejoin-course.ts';
+import { countOffsets, planPartitionRejoin, rejoinWarnings } from './partition-rejoin-plan.ts';
 import { safeTruncationOffsets } from './rewind-offsets.ts';
 import { strandedTopicName } from './stranded-records.ts';
 

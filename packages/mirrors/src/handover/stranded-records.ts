@@ -13,7 +13,7 @@ import type { BrokerId, Uuid } from '@relevo/base/ids';
 import { BATCH_BYTES_MAX } from '@relevo/base/limits';
 import { route } from '@relevo/base/ports';
 import type { Ports, Route } from '@relevo/base/ports';
-import { STRANDED_PREFIX } from '@relevo/domain/saved-topics';
+import { STRANDED_PREFIX } from '@relevo/domain/stranded-topics';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TruncationPoint } from '@relevo/controller/parts/mirrors';
 import type { LiveTopic } from '@relevo/controller/metadata/topic-image';

@@ -1,6 +1,6 @@
 /** Requests to a mirror's source cluster that use Relevo's own extension of the Kafka protocol. */
 import { errorCodeOf } from '@relevo/base/errors';
-import { withRetryAdvice } from '@relevo/domain/passing-states';
+import { withRetryAdvice } from '@relevo/domain/transient-errors';
 import { MirrorSourceApi } from '@relevo/kafka-protocol/mirror-source-api';
 import {
   SourceAnswerCodec,

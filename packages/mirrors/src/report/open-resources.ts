@@ -1,10 +1,10 @@
 /** Finds the topics and groups that clients use without an ACL at the source, but could not use here. */
 import { coversName } from '@relevo/base/rights';
 import { shellOption } from '@relevo/base/shell-words';
-import { readSourceAcls } from '../acl-copy.ts';
-import type { AclSyncDeps } from '../acl-copy.ts';
+import { readSourceAcls } from '../acl-sync.ts';
+import type { AclSyncDeps } from '../acl-sync.ts';
 import { chunksOf, formatFinding } from '../copy-support.ts';
-import type { MirrorLink } from '../link.ts';
+import type { MirrorLink } from '../mirror-link.ts';
 import { undefinedOnApiError } from '../source/source.ts';
 import type { SourceBrokerSettings, LocalSettings } from './broker-settings.ts';
 import { suggestedCommand } from './command.ts';

@@ -8,7 +8,7 @@ import {
 import type { ClusterImage } from '@relevo/controller/image';
 import { apiVersionsRequest } from '@relevo/kafka-protocol/gen/api-versions-request';
 import { ApiVersionsApi, FetchApi, MetadataApi } from '@relevo/kafka-protocol/gen/apis';
-import type { MirrorFindings, MirrorLink } from '../link.ts';
+import type { MirrorFindings, MirrorLink } from '../mirror-link.ts';
 import { supportsApiVersion } from '../source/connection.ts';
 import { TOKEN_MECHANISMS } from '../source/login.ts';
 import type { SourceTopic } from '../source/source.ts';

@@ -7,7 +7,7 @@ import { MAGIC, MAGIC_AT, baseOffsetAt } from '@relevo/record/batch-header';
 import type { CompressionCodecs } from '@relevo/record/compression';
 import { endOffsetOf } from '@relevo/record/validate';
 import { formatFinding } from '../copy-support.ts';
-import type { MirrorLink } from '../link.ts';
+import type { MirrorLink } from '../mirror-link.ts';
 import { firstOffsetNeedingSchema } from '../schema-use.ts';
 import { undefinedOnApiError } from '../source/source.ts';
 import type { SourceTopic } from '../source/source.ts';

@@ -2,8 +2,8 @@
 import { shellOption } from '@relevo/base/shell-words';
 import { GROUP_SUFFIX, POSITIONS_SUFFIX, STATUS_SUFFIX } from '@relevo/domain/pipeline-status';
 import { formatFinding, groupBy } from '../copy-support.ts';
-import { unmatchedPatterns } from '../link.ts';
-import type { MirrorLink } from '../link.ts';
+import { unmatchedPatterns } from '../mirror-link.ts';
+import type { MirrorLink } from '../mirror-link.ts';
 import { listGroups } from '../source-groups.ts';
 
 const OF_STREAMS = /^([\w-]+)\.(?:.+\.changelog|.+\.repartition|streams-inputs|streams-topology)$/;

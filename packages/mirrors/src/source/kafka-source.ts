@@ -7,7 +7,7 @@ import { parseHostPort } from '@relevo/base/host-port';
 import { ZERO_UUID } from '@relevo/base/ids';
 import { RPC_MESSAGE_BYTES_MAX } from '@relevo/base/limits';
 import { SCRAM_MECHANISMS } from '@relevo/base/scram';
-import { markTransient, withRetryAdvice } from '@relevo/domain/passing-states';
+import { markTransient, withRetryAdvice } from '@relevo/domain/transient-errors';
 import { FetchApi, ListOffsetsApi, MetadataApi } from '@relevo/kafka-protocol/gen/apis';
 import type { ApiMessages } from '@relevo/kafka-protocol/gen/apis';
 import { fetchRequest } from '@relevo/kafka-protocol/gen/fetch-request';

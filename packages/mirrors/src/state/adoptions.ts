@@ -13,7 +13,7 @@ import { StatePeersService as methods } from '@relevo/rpc/gen/cluster/mirror-sta
 import type { StateChunk, StateFinding, StateScope } from '@relevo/rpc/gen/cluster/mirror-state';
 import type { BrokerCalls, MetadataFreshness } from '../broker-services.ts';
 import { groupBy } from '../copy-support.ts';
-import { nameSelector } from '../link.ts';
+import { nameSelector } from '../mirror-link.ts';
 import { sourceTopicKey } from './inexact-state.ts';
 
 const CHUNK_BYTES = 512 * 1024;

@@ -3,7 +3,7 @@ import { KEYS_TOPIC, RETAINED_TOPIC, SESSIONS_TOPIC } from '@relevo/coordination
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
 import { formatFinding } from '../copy-support.ts';
-import type { MirrorLink } from '../link.ts';
+import type { MirrorLink } from '../mirror-link.ts';
 import { sendRelevoRequest } from '../moments/ask-source.ts';
 import type { ListedGroup } from '../source-groups.ts';
 import {

@@ -2,7 +2,7 @@ import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
 import { sendRelevoRequest } from '../moments/ask-source.ts';
 import { SourceError } from '../source/source.ts';
 import type { SourceCluster, SourceFetchResult } from '../source/source.ts';
-import type { InternalTopicSource } from './state-logs.ts';
+import type { InternalTopicSource } from './internal-topic-replayer.ts';
 
 /**
  * Returns a reader for the source's internal topics. From those in `maskedTopics`, the source hides

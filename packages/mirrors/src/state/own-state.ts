@@ -3,16 +3,16 @@ import { ApiError } from '@relevo/base/errors';
 import { brokerId, uuid } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { MirroredTopic } from '@relevo/controller/parts/mirrors';
-import { MirroredStateBuilder } from '@relevo/coordination/carried/state-fold';
+import { MirroredStateBuilder } from '@relevo/coordination/carried/mirrored-state-builder';
 import { packRow, unpackRow } from '@relevo/coordination/mqtt/table';
 import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
 import type { LeaderCalls, LogOffsets } from '../broker-services.ts';
-import type { MirrorLink } from '../link.ts';
+import type { MirrorLink } from '../mirror-link.ts';
 import type { SourceFetchResult } from '../source/source.ts';
 import { settingsEntries } from './inexact-state.ts';
 import type { MirroredState } from './source-state.ts';
-import { InternalTopicReplayer } from './state-logs.ts';
-import type { InternalTopicSource, InternalTopicReplayerDeps } from './state-logs.ts';
+import { InternalTopicReplayer } from './internal-topic-replayer.ts';
+import type { InternalTopicSource, InternalTopicReplayerDeps } from './internal-topic-replayer.ts';
 
 /** Matches text in JSON that may be a topic id, as in `"TOPIC_ID"` or `"TOPIC_ID/PARTITION"`. */
 const POSSIBLE_ID = /(?<=")[\w-]+(?=["/])/g;

@@ -5,15 +5,15 @@
 import { bytesEqual } from '@relevo/base/bytes';
 import { nextTurn } from '@relevo/base/sleep';
 import type { Entry } from '@relevo/coordination/carried/entries';
-import { MirroredStateBuilder } from '@relevo/coordination/carried/state-fold';
+import { MirroredStateBuilder } from '@relevo/coordination/carried/mirrored-state-builder';
 import type { SourceAnswer } from '@relevo/rpc/gen/cluster/mirror-source';
-import type { GroupOffsetSync } from '../group-offsets.ts';
-import type { MirrorLink } from '../link.ts';
+import type { GroupOffsetSync } from '../group-offset-sync.ts';
+import type { MirrorLink } from '../mirror-link.ts';
 import { unmirroredStateWarnings } from './gaps.ts';
 import { settingsEntries } from './inexact-state.ts';
 import { internalTopicReader } from './masked-source.ts';
-import { ITEMS_PER_TURN, InternalTopicReplayer } from './state-logs.ts';
-import type { InternalTopicReplayerDeps } from './state-logs.ts';
+import { ITEMS_PER_TURN, InternalTopicReplayer } from './internal-topic-replayer.ts';
+import type { InternalTopicReplayerDeps } from './internal-topic-replayer.ts';
 
 export { readStateViaKafkaApi } from './inexact-state.ts';
 

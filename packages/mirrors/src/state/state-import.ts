@@ -23,12 +23,12 @@ import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import type { StateFinding, StateScope } from '@relevo/rpc/gen/cluster/mirror-state';
 import type { LocalGroups, LogOffsets } from '../broker-services.ts';
 import { abridgedList, formatFinding, groupBy } from '../copy-support.ts';
-import type { MirrorLink } from '../link.ts';
+import type { MirrorLink } from '../mirror-link.ts';
 import { sendEntriesToCoordinators } from './adoptions.ts';
 import type { StateEntriesDeps } from './adoptions.ts';
 import { sourceTopicKey } from './inexact-state.ts';
 import { copyShareGroupSettings, previewShareGroupSettings } from './queue-settings.ts';
-import { ITEMS_PER_TURN } from './state-logs.ts';
+import { ITEMS_PER_TURN } from './internal-topic-replayer.ts';
 
 /** The most messages for the operator that an import returns. They take up room in the cluster metadata. */
 const NOTES_MAX = 30;

@@ -1,5 +1,5 @@
 /** The listeners for MQTT clients and their connections, as a component of a broker. */
-import { PartialRequestBudget } from '@relevo/base/held-bytes';
+import { PartialRequestBudget } from '@relevo/base/partial-request-budget';
 import type { Listener, Ports, Socket, TimerHandle, WebSocketOptions } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import type { NodeComponent } from '@relevo/node/component';
@@ -7,14 +7,14 @@ import { listenerSecurityOf } from '@relevo/node/config/listener-security';
 import type { ListenerSecurity } from '@relevo/node/config/listener-security';
 import type { NodeConfig } from '@relevo/node/config/node-config';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
-import type { ProduceRequestHandler } from '@relevo/services/core/produces';
+import type { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
 import { MqttConnection, TIMEOUT_CHECK_INTERVAL_MS } from './connection.ts';
 import type { MqttConnectionDeps } from './connection.ts';
 import { MqttMetrics } from './door-metrics.ts';
 import { startsWithConnect } from './framer.ts';
 import { RequestBudget } from './request-budget.ts';
 import { originRefusal } from './sites.ts';
-import { UnreadBuffers } from './unread-parts.ts';
+import { UnreadBuffers } from './unread-buffers.ts';
 
 /** How long open requests may take when the broker stops. Clients then have as long to close their side. */
 const GRACE_MS = 500;

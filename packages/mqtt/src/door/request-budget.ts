@@ -2,9 +2,9 @@
  * Limits unanswered MQTT requests, both per connection and for the whole broker. While the broker
  * applies back-pressure to producers (`ProducerBackpressure`), the byte limit per connection is lower.
  */
-import { LIGHT_PRODUCER_BYTES_MAX } from '@relevo/services/core/producer-gate';
-import type { ProducerPool } from '@relevo/services/core/producer-gate';
-import type { ProduceRequestHandler } from '@relevo/services/core/produces';
+import { LIGHT_PRODUCER_BYTES_MAX } from '@relevo/services/core/producer-backpressure';
+import type { ProducerPool } from '@relevo/services/core/producer-backpressure';
+import type { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
 
 /** Limit for one connection's unanswered requests. Clients are told it as the Receive Maximum. */
 export const REQUESTS_MAX = 1024;

@@ -10,13 +10,13 @@ import type {
   MqttClientList,
   MqttClientQuery,
 } from '@relevo/domain/mqtt-clients';
-import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '@relevo/groups/log-offsets';
-import type { LogOffsetLookup } from '@relevo/groups/log-offsets';
+import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '@relevo/groups/log-offset-lookup';
+import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
 import type { Caller } from '@relevo/services/core/caller';
 import { withRetries } from '@relevo/services/core/failover-retries';
 import type { MqttConnectionRegistry, MqttConnectionRegistryDeps } from './connections.ts';
-import { partitionByKey } from './mapped-logs.ts';
-import type { Partition } from './mapped-logs.ts';
+import { partitionByKey } from './mqtt-topic-logs.ts';
+import type { Partition } from './mqtt-topic-logs.ts';
 import { callCoordinator } from './session-store.ts';
 
 const INSPECT_MS = 3_000;

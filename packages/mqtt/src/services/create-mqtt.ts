@@ -22,25 +22,25 @@ import {
   MQTT_RETAINED_SHARD_CALL,
   MQTT_SESSION_SHARD_CALL,
 } from '@relevo/node/peers/calls/mqtt';
-import { SysTopics } from './broker-status.ts';
-import type { MqttTraffic } from './broker-status.ts';
+import { SysTopics } from './sys-topics.ts';
+import type { MqttTraffic } from './sys-topics.ts';
 import { MqttClientAdmin } from './clients.ts';
 import { MqttConnectionRegistry } from './connections.ts';
 import type { MqttConnectionRegistryDeps } from './connections.ts';
 import { TopicFilterTrie } from './filter-tree.ts';
-import { PublishBatcher } from './joint-writes.ts';
-import type { PublishBatcherDeps } from './joint-writes.ts';
-import { MqttTopicLogs } from './mapped-logs.ts';
-import type { MqttTopicLogsDeps } from './mapped-logs.ts';
-import { MqttTopicMapping } from './mapping.ts';
+import { PublishBatcher } from './publish-batcher.ts';
+import type { PublishBatcherDeps } from './publish-batcher.ts';
+import { MqttTopicLogs } from './mqtt-topic-logs.ts';
+import type { MqttTopicLogsDeps } from './mqtt-topic-logs.ts';
+import { MqttTopicMapping } from './topic-mapping.ts';
 import { QueueMemory } from './message-queue.ts';
 import { OutboxWriter } from './outbox-writer.ts';
 import type { OutboxWriterDeps } from './outbox-writer.ts';
 import { RetainedMessages } from './retained-messages.ts';
 import { MqttRights } from './rights.ts';
 import { sessionFrozenError } from './session-store.ts';
-import { SharedSubscriptions } from './shares.ts';
-import { ProcessStallDetector } from './stalls.ts';
+import { SharedSubscriptions } from './shared-subscriptions.ts';
+import { ProcessStallDetector } from './process-stall-detector.ts';
 import { userCatalog } from './users.ts';
 
 export interface MqttServices {

@@ -17,7 +17,7 @@ import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { Delivery, DeviceConnection } from './device.ts';
 import type { SessionInbox, SessionInboxDeps } from './inbox.ts';
-import { partitionByKey } from './mapped-logs.ts';
+import { partitionByKey } from './mqtt-topic-logs.ts';
 import type { QueuedMessage } from './message-queue.ts';
 import { expiresMsOf, recordToMessage } from './messages.ts';
 import { commonPrefixEnd } from './restored-topics.ts';

@@ -19,12 +19,12 @@ import type {
 } from '@relevo/coordination/mqtt/session-calls';
 import { filterCovers } from '@relevo/domain/mqtt-names';
 import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
-import { isSysFilter } from './broker-status.ts';
-import type { SysTopics } from './broker-status.ts';
+import { isSysFilter } from './sys-topics.ts';
+import type { SysTopics } from './sys-topics.ts';
 import type { SubscribeRequest } from './device.ts';
-import { PartitionFeed } from './feed.ts';
-import type { PartitionFeedDeps } from './feed.ts';
-import type { Partition } from './mapped-logs.ts';
+import { PartitionFeed } from './partition-feed.ts';
+import type { PartitionFeedDeps } from './partition-feed.ts';
+import type { Partition } from './mqtt-topic-logs.ts';
 import { MessageQueue } from './message-queue.ts';
 import type { QueueMemory, QueuedMessage } from './message-queue.ts';
 import { mayBeRestored, offsetIn, topicByPartitionKey } from './restored-topics.ts';

@@ -19,9 +19,9 @@ import type { RetainedQuery } from '@relevo/coordination/mqtt/session-calls';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
-import { partitionByKey, partitionsOf } from './mapped-logs.ts';
-import type { LogChunk, MqttTopicLogs, Partition } from './mapped-logs.ts';
-import type { MqttTopicMapping } from './mapping.ts';
+import { partitionByKey, partitionsOf } from './mqtt-topic-logs.ts';
+import type { LogChunk, MqttTopicLogs, Partition } from './mqtt-topic-logs.ts';
+import type { MqttTopicMapping } from './topic-mapping.ts';
 import { expiresMsOf, isRetained, recordToMessage, packRecord, unpackRecord } from './messages.ts';
 
 const RETRY_MS = 200;

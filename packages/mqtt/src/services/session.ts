@@ -33,7 +33,7 @@ import {
   sessionFrozenError,
   sessionLostError,
 } from './session-store.ts';
-import type { ProcessStallDetector } from './stalls.ts';
+import type { ProcessStallDetector } from './process-stall-detector.ts';
 import { SessionSubscriptions, isSharedSubscription } from './subscriptions.ts';
 import type { SessionSubscriptionsDeps } from './subscriptions.ts';
 

@@ -1,7 +1,7 @@
 /** The interfaces through which partition readers pass messages to MQTT sessions. */
 import type { StoredSubscription } from '@relevo/coordination/mqtt/session-calls';
 import type { StoredMqttMessage } from '@relevo/node/peers/calls/mqtt';
-import type { Partition } from './mapped-logs.ts';
+import type { Partition } from './mqtt-topic-logs.ts';
 
 export interface Subscription {
   readonly filter: string;

@@ -8,11 +8,11 @@ import type { SessionState, StoredSubscription } from '@relevo/coordination/mqtt
 import { parseSubscription } from '@relevo/domain/mqtt-names';
 import type { Qos } from '@relevo/node/peers/calls/mqtt';
 import type { AccessControl } from '@relevo/services/core/access';
-import { isSysFilter } from './broker-status.ts';
+import { isSysFilter } from './sys-topics.ts';
 import type { MqttDeliveriesDeps, MqttDeliveriesOwner } from './deliveries.ts';
 import type { SubscribeRequest } from './device.ts';
-import { SharedSubscriptionMember } from './share-member.ts';
-import type { SharedSubscriptionMemberDeps } from './share-member.ts';
+import { SharedSubscriptionMember } from './shared-subscription-member.ts';
+import type { SharedSubscriptionMemberDeps } from './shared-subscription-member.ts';
 
 export const SUBSCRIPTIONS_MAX = 10_000;
 const FILTERS_LENGTH_MAX = 1_000_000;

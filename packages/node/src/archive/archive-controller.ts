@@ -2,18 +2,18 @@
  * The active controller's RPC service for tiered storage, restore points and restores. See
  * packages/archive/README.md.
  */
-import { RestorePointCatalog, unreadablePointSummary } from '@relevo/archive/catalog';
-import type { RestorePointHead, RestorePointSummary } from '@relevo/archive/catalog';
+import { RestorePointCatalog, unreadablePointSummary } from '@relevo/archive/restore-point-catalog';
+import type { RestorePointHead, RestorePointSummary } from '@relevo/archive/restore-point-catalog';
 import { listFolders, planFolderRelease } from '@relevo/archive/folders';
 import { CLUSTERS_FOLDER } from '@relevo/archive/keys';
 import { totalEntryBytes } from '@relevo/archive/manifest';
-import { isMissingOrDamaged, storeUnavailableError } from '@relevo/archive/objects';
+import { isMissingOrDamaged, storeUnavailableError } from '@relevo/archive/archive-objects';
 import { verifyRestorePointStep } from '@relevo/archive/verification';
 import { checkedUuid } from '@relevo/base/checked-ids';
-import { withConnectLatency } from '@relevo/base/distance';
+import { withConnectLatency } from '@relevo/base/connect-latency';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { uuid } from '@relevo/base/ids';
-import { rateLimitedLogger } from '@relevo/base/limited-logger';
+import { rateLimitedLogger } from '@relevo/base/rate-limited-logger';
 import { StoreError } from '@relevo/base/object-store';
 import { route } from '@relevo/base/ports';
 import type { Method, Route } from '@relevo/base/ports';
@@ -27,7 +27,7 @@ import {
 import type { BrokerUploads } from '@relevo/rpc/gen/cluster/archive';
 import type { NodeComponent } from '../component.ts';
 import type { ArchiveControllerDeps, ArchiveDeps } from './archive-deps.ts';
-import { BackupManager } from './archive-keeper.ts';
+import { BackupManager } from './backup-manager.ts';
 import { diskErasureBlockers } from './disk-holds.ts';
 import { lastCompletePoint } from './partial-points.ts';
 import { remoteOnlyRecords } from './reset-plan.ts';

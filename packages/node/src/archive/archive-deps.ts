@@ -1,7 +1,7 @@
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
-import type { RestorePointCatalog } from '@relevo/archive/catalog';
-import type { ArchiveObjects } from '@relevo/archive/objects';
-import type { ConnectLatencyDeps } from '@relevo/base/distance';
+import type { RestorePointCatalog } from '@relevo/archive/restore-point-catalog';
+import type { ArchiveObjects } from '@relevo/archive/archive-objects';
+import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import type { ClusterImage } from '@relevo/controller/image';
 import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type { NodeSettings } from '../config/node-settings.ts';

@@ -1,5 +1,5 @@
 /** Schedules the controller's periodic object store tasks, such as backups, with a backoff after failures. */
-import { expectedErrorMessage } from '@relevo/archive/objects';
+import { expectedErrorMessage } from '@relevo/archive/archive-objects';
 import type { Ports } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
 

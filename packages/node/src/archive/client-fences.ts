@@ -3,8 +3,8 @@
  * must be fenced. This file appends records that fence them to the backups of `__consumer_offsets`
  * and `__transaction_state`, so the coordinators load those records before they serve any client.
  */
-import { inParallel, isMissingOrDamaged } from '@relevo/archive/objects';
-import type { ObjectBuilder } from '@relevo/archive/objects';
+import { inParallel, isMissingOrDamaged } from '@relevo/archive/archive-objects';
+import type { ObjectBuilder } from '@relevo/archive/archive-objects';
 import { addBlock } from '@relevo/archive/range-writer';
 import { leaderEpoch, offset, uuid } from '@relevo/base/ids';
 import type { ClusterImage } from '@relevo/controller/image';

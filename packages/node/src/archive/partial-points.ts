@@ -4,8 +4,8 @@
  * id.
  */
 import { partitionBackupsOf } from '@relevo/archive/backups';
-import type { RestorePointSummary } from '@relevo/archive/catalog';
-import { undefinedIfLost } from '@relevo/archive/objects';
+import type { RestorePointSummary } from '@relevo/archive/restore-point-catalog';
+import { undefinedIfLost } from '@relevo/archive/archive-objects';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import type { PointChange } from '@relevo/controller/parts/archive';

@@ -1,5 +1,5 @@
 /** Finds the records that exist only in the object store, and so would be lost by a reset of the archive. */
-import { withConnectLatency } from '@relevo/base/distance';
+import { withConnectLatency } from '@relevo/base/connect-latency';
 import { hasRemotePart } from '@relevo/controller/parts/archive';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
 import { ArchiveBrokerService } from '@relevo/rpc/gen/cluster/archive';

@@ -3,11 +3,11 @@
  * objects in the object store, so those objects are not copied.
  */
 import { partitionBackupsOf } from '@relevo/archive/backups';
-import { isCompletePoint } from '@relevo/archive/catalog';
-import type { RestorePointHead, RestorePointSummary } from '@relevo/archive/catalog';
+import { isCompletePoint } from '@relevo/archive/restore-point-catalog';
+import type { RestorePointHead, RestorePointSummary } from '@relevo/archive/restore-point-catalog';
 import { metadataFolder, uniqueObjectKey } from '@relevo/archive/keys';
 import { totalEntryBytes } from '@relevo/archive/manifest';
-import { ObjectBuilder, storeUnavailableError } from '@relevo/archive/objects';
+import { ObjectBuilder, storeUnavailableError } from '@relevo/archive/archive-objects';
 import { defined } from '@relevo/base/assert';
 import { checkedUuid } from '@relevo/base/checked-ids';
 import { ApiError } from '@relevo/base/errors';

@@ -3,8 +3,8 @@
  * retention than the backed-up one. Each restore point stores the defaults of its time. Where
  * today's are lower, the restore sets the old values explicitly.
  */
-import type { RestorePointHead } from '@relevo/archive/catalog';
-import { storeUnavailableError } from '@relevo/archive/objects';
+import type { RestorePointHead } from '@relevo/archive/restore-point-catalog';
+import { storeUnavailableError } from '@relevo/archive/archive-objects';
 import { messageOf } from '@relevo/base/errors';
 import type { ClusterImage, LiveTopic } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';

@@ -6,9 +6,9 @@
 import { partitionBackupsOf } from '@relevo/archive/backups';
 import { randomHex, spareIndexPagesFolder } from '@relevo/archive/keys';
 import { extentOf } from '@relevo/archive/manifest';
-import { undefinedIfLost } from '@relevo/archive/objects';
-import { firstDamage, checkExtent, verifyUploadedRange } from '@relevo/archive/read-back';
-import type { VerifiedSpan } from '@relevo/archive/read-back';
+import { undefinedIfLost } from '@relevo/archive/archive-objects';
+import { firstDamage, checkExtent, verifyUploadedRange } from '@relevo/archive/verify-upload';
+import type { VerifiedSpan } from '@relevo/archive/verify-upload';
 import { pointerOf } from '@relevo/controller/parts/archive';
 import type { ArchivePointer, PointChange } from '@relevo/controller/parts/archive';
 import type {

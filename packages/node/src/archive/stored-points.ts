@@ -1,12 +1,12 @@
 /** Finds restore points in the object store, and decodes the cluster metadata and transaction state in them. */
 import { readBackup } from '@relevo/archive/backups';
-import { isCompletePoint } from '@relevo/archive/catalog';
-import type { RestorePointHead } from '@relevo/archive/catalog';
+import { isCompletePoint } from '@relevo/archive/restore-point-catalog';
+import type { RestorePointHead } from '@relevo/archive/restore-point-catalog';
 import {
   isMissingOrDamaged,
   storeUnavailableError,
   undefinedIfLost,
-} from '@relevo/archive/objects';
+} from '@relevo/archive/archive-objects';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { escapeControlCharacters } from '@relevo/base/printable';
 import type { ClusterImage } from '@relevo/controller/image';

@@ -1,6 +1,6 @@
 /** Reads only the `archive.*` settings of a broker, so that a test restore can use the same object store. */
 import { readFileSync } from 'node:fs';
-import { decodeTextFile } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/text-files';
 import { parseAllDocuments } from 'yaml';
 import { readConfig } from './config-file.ts';
 import {

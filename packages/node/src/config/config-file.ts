@@ -1,7 +1,7 @@
 /** Reads a node's configuration from its file, the environment and flags. */
 import { readFileSync } from 'node:fs';
 import { messageOf } from '@relevo/base/errors';
-import { decodeTextFile } from '@relevo/base/saved-text';
+import { decodeTextFile } from '@relevo/base/text-files';
 import { YAMLError, parseDocument, visit } from 'yaml';
 import { kafkaPropertiesAsYaml } from './kafka-properties.ts';
 import {

@@ -3,10 +3,10 @@
  * environment variables (`.` becomes `_`), flags. Keys have Kafka's names if the meaning is
  * Kafka's. Nested YAML is flattened with dots, so `log: { dir: x }` and `log.dir: x` are the same.
  */
-import { withConnectLatency } from '@relevo/base/distance';
+import { withConnectLatency } from '@relevo/base/connect-latency';
 import { parseHostPort } from '@relevo/base/host-port';
 import { scaledMemoryBudget } from '@relevo/base/memory-share';
-import { closestSpelling } from '@relevo/base/nearest';
+import { closestSpelling } from '@relevo/base/closest-spelling';
 import { z } from 'zod';
 import { CLIENT_PROTOCOLS } from './client-protocols.ts';
 import { erasureConfigErrors } from './erasure-limits.ts';

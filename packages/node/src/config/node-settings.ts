@@ -1,13 +1,13 @@
 /**
  * The settings of a running node. A value in the cluster's metadata for this node wins over one for the cluster, which
- * wins over the configuration that the node was started with. `changeable.ts` lists the settings that can have such values.
+ * wins over the configuration that the node was started with. `dynamic-settings.ts` lists the settings that can have such values.
  */
 import { brokerId } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Logger } from '@relevo/base/ports';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
 import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settings';
-import { DYNAMIC_SETTINGS, isDynamicSetting } from './changeable.ts';
+import { DYNAMIC_SETTINGS, isDynamicSetting } from './dynamic-settings.ts';
 import type { SettingScope } from './setting-types.ts';
 import { withErasureLimits } from './erasure-limits.ts';
 import { conflictingSettingErrors, parseSetting } from './node-config.ts';

@@ -4,7 +4,7 @@
  */
 import { ApiError } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
-import { closestSpelling } from '@relevo/base/nearest';
+import { closestSpelling } from '@relevo/base/closest-spelling';
 import type { AlterBrokerSettings } from '@relevo/controller/commands';
 import type { ClusterImage } from '@relevo/controller/image';
 import { ALL_BROKERS } from '@relevo/controller/parts/broker-settings';
@@ -12,7 +12,7 @@ import type { BrokerSettingsState } from '@relevo/controller/parts/broker-settin
 import { validateText } from '@relevo/controller/parts/limits';
 import { PARTITIONS_PER_TOPIC_MAX } from '@relevo/controller/topics/topic-commands';
 import { TOPIC_SETTING_NAMES } from '@relevo/controller/settings/topic-config';
-import { DYNAMIC_SETTINGS, isDynamicSetting } from './changeable.ts';
+import { DYNAMIC_SETTINGS, isDynamicSetting } from './dynamic-settings.ts';
 import { securityConfigErrors } from './listener-security.ts';
 import { CONFIG_KEYS, parseSetting } from './node-config.ts';
 import type { NodeConfig } from './node-config.ts';

@@ -8,7 +8,7 @@ import type { ListenerAddress } from '@relevo/controller/parts/brokers';
 import { sortedByKey } from '@relevo/controller/parts/part';
 import type { ClusterState } from '@relevo/controller/parts/cluster';
 import { undoPeriodMs } from '@relevo/controller/topics/purge-policy';
-import { DYNAMIC_SETTINGS } from './changeable.ts';
+import { DYNAMIC_SETTINGS } from './dynamic-settings.ts';
 import { DEFAULT_LISTENER } from './listener-addresses.ts';
 import { aclModeOf } from './listener-security.ts';
 import { CONFIG_KEYS, SETTING_DEFINITIONS, resolveConfig } from './node-config.ts';

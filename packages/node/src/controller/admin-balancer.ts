@@ -24,7 +24,7 @@ import type {
 } from '@relevo/rpc/gen/client/moves';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
 import type { QuorumView } from '../metadata/cluster-description.ts';
-import { VOTER_TIMEOUT_MS } from '@relevo/quorum/member-upkeep';
+import { VOTER_TIMEOUT_MS } from '@relevo/quorum/membership-reconciler';
 import { Balancer, bytesToMove } from './balancer.ts';
 import type { BalancerDeps, BalancerStatus } from './balancer.ts';
 import { notControllerError } from './controller-errors.ts';

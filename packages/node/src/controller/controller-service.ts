@@ -62,13 +62,13 @@ import { featuresFromWire } from '../metadata/supported-features.ts';
 import { registerClusterMetrics } from './cluster-metrics.ts';
 import { isNotController, notControllerError } from './controller-errors.ts';
 import { checkCallerIsNode } from '@relevo/base/node-caller';
-import type { SlowBrokerDetector } from './degradations.ts';
-import { ControllerEventLogger } from './event-log.ts';
+import type { SlowBrokerDetector } from './slow-broker-detector.ts';
+import { ControllerEventLogger } from './controller-event-logger.ts';
 import { FeatureUpgrades } from './feature-upgrades.ts';
-import { InitialLeaderElections } from './first-elections.ts';
+import { InitialLeaderElections } from './initial-leader-elections.ts';
 import { MetadataStreams } from './metadata-streams.ts';
-import { MetadataProposals } from './proposals.ts';
-import { BrokerHeartbeatStreams } from './session-streams.ts';
+import { MetadataProposals } from './metadata-proposals.ts';
+import { BrokerHeartbeatStreams } from './broker-heartbeat-streams.ts';
 
 /** This node's view of who leads the controller quorum, and in which Raft term. */
 export interface ControllerLeadership {

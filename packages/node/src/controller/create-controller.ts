@@ -16,7 +16,7 @@ import type { NodeComponent } from '../component.ts';
 import type { NodeSettings } from '../config/node-settings.ts';
 import type { NodeConfig, Voter } from '../config/node-config.ts';
 import type { KnownVoters } from '../metadata/known-voters.ts';
-import { DirectMetadataFetcher } from '../metadata/metadata-bypass.ts';
+import { DirectMetadataFetcher } from '../metadata/direct-metadata-fetcher.ts';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';
 import { validateEntryData, validateSnapshot } from '../metadata/record-codec.ts';
 import { RaftDriver } from '@relevo/quorum/raft-driver';
@@ -27,7 +27,7 @@ import { ControllerAdmin } from './admin-service.ts';
 import { BalancerAdmin } from './admin-balancer.ts';
 import { registerReassignmentMetrics } from './cluster-metrics.ts';
 import { ControllerService } from './controller-service.ts';
-import { SlowBrokerDetector } from './degradations.ts';
+import { SlowBrokerDetector } from './slow-broker-detector.ts';
 import { loadReportRoute } from './load-route.ts';
 import { TopicDeletions } from './topic-deletions.ts';
 

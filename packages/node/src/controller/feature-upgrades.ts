@@ -2,7 +2,7 @@
  * Finalizes feature levels, on the active controller. While this version supports a higher level than the cluster uses, it
  * asks all nodes every two seconds what they support. Once all of them support a higher level, it is proposed.
  */
-import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/distance';
+import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import { messageOf } from '@relevo/base/errors';
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
@@ -14,7 +14,7 @@ import type { ClusterImage } from '@relevo/controller/image';
 import { FeaturesService } from '@relevo/rpc/gen/cluster/features';
 import type { FeatureDescription } from '../metadata/cluster-description.ts';
 import { featuresFromWire } from '../metadata/supported-features.ts';
-import type { MetadataProposals } from './proposals.ts';
+import type { MetadataProposals } from './metadata-proposals.ts';
 
 const ASK_EVERY_MS = 2000;
 const ANSWER_MS = 1000;

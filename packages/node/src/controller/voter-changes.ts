@@ -1,7 +1,7 @@
 /**
  * Lets the Raft leader add, remove and replace quorum voters on request (KIP-853). The log entry of
  * a change also stores what the operator asked for, such as "node 3 must not vote". So that node is
- * not added back automatically, and a later leader can finish replacing it (`member-upkeep.ts`). If
+ * not added back automatically, and a later leader can finish replacing it (`membership-reconciler.ts`). If
  * no node can replace a voter, the quorum stays smaller until one can.
  */
 import { ApiError, messageOf } from '@relevo/base/errors';
@@ -22,7 +22,7 @@ import {
   VOTER_TIMEOUT_MS,
   withVoterIntent,
   promoteLearnerChange,
-} from '@relevo/quorum/member-upkeep';
+} from '@relevo/quorum/membership-reconciler';
 import type { QuorumStatus } from '@relevo/quorum/quorum-types';
 import type { RaftDriver } from '@relevo/quorum/raft-driver';
 

@@ -20,7 +20,7 @@ import type { PartitionIo } from '@relevo/replicas/partition-io';
 import type { InternalTopics } from './internal-topics.ts';
 import type { BrokerCalls } from '../peers/broker-calls.ts';
 import { MinOffsetSender } from './min-offset-sender.ts';
-import { GroupCoordinators } from './groups.ts';
+import { GroupCoordinators } from './group-coordinators.ts';
 import { ImageTopicCatalog } from './image-catalog.ts';
 
 export interface CreateGroupCoordinatorsDeps extends Ports {

@@ -7,7 +7,7 @@
  *
  * The shard answers each call or timeout with a decision: records to write, and replies to send.
  * The records change the state at once, and are appended a little later, with those of other
- * decisions (`append-rounds.ts`). Replies wait until all records that the state reflected are
+ * decisions (`append-scheduler.ts`). Replies wait until all records that the state reflected are
  * committed. If an append fails, the state is ahead of the log: the shard closes, and its host
  * loads a new one.
  */
@@ -35,7 +35,7 @@ import type {
   PartitionAddress,
 } from '@relevo/replicas/partition-io';
 import { ProducePurgatory } from '@relevo/replication/purgatory';
-import type { AppendScheduler } from './append-rounds.ts';
+import type { AppendScheduler } from './append-scheduler.ts';
 import type { CoordinatorMetrics } from './coordinator-metrics.ts';
 import { CoordinatorBatchBuilder } from './decision-batch.ts';
 import type { SessionClock } from './session-clock.ts';

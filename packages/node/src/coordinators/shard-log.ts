@@ -10,7 +10,7 @@ import { decodeControlBatch } from '@relevo/record/control-batch';
 import { RecordCursor, openRecordCursor } from '@relevo/record/records';
 import { batchesOf, endOffsetOf } from '@relevo/record/validate';
 import type { PartitionAddress, PartitionIo } from '@relevo/replicas/partition-io';
-import type { LoadTimeSlicer } from './load-slices.ts';
+import type { LoadTimeSlicer } from './load-time-slicer.ts';
 
 const READ_BYTES = 1024 * 1024;
 /** Limit for the size of one batch after decompression. */

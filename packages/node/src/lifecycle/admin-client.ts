@@ -65,10 +65,10 @@ import type {
 import type { AddVoterRequest, RemoveVoterRequest } from '@relevo/rpc/gen/client/admin';
 import { ControllerAdminService as methods } from '@relevo/rpc/gen/cluster/controller-admin';
 import { encodeRecords } from '../metadata/record-codec.ts';
-import { AdminChangeBatcher } from './change-batches.ts';
+import { AdminChangeBatcher } from './change-batcher.ts';
 import type { RequestArrival, AdminChangeOrder } from './change-order.ts';
-import { securityLockKeys, settingLockKeys } from './change-subjects.ts';
-import type { AclFilterPrincipals } from './change-subjects.ts';
+import { securityLockKeys, settingLockKeys } from './change-lock-keys.ts';
+import type { AclFilterPrincipals } from './change-lock-keys.ts';
 import type { AttemptOptions, ControllerClient } from './controller-client.ts';
 import type { ClusterDescription } from '../metadata/cluster-description.ts';
 

@@ -18,7 +18,7 @@ import type {
   ReportReplicasRequest,
   ReportReplicasResponse,
 } from '@relevo/rpc/gen/cluster/controller';
-import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/distance';
+import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import { stretchedTimeoutMs } from '@relevo/base/local-health';
 import type { LocalHealthDeps } from '@relevo/base/local-health';
 import type { MetadataPublisher } from '../metadata/metadata-publisher.ts';

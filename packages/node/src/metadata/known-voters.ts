@@ -6,7 +6,7 @@
  * If the node cannot find an active controller, it asks all nodes that it knows who the voters are.
  * Their answers may be outdated, so it tries those addresses, but does not save them.
  */
-import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/distance';
+import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import { ApiError, messageOf } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
 import type { Ports, Route, TimerHandle } from '@relevo/base/ports';

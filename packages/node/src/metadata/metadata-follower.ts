@@ -6,7 +6,7 @@
  * message is due every 250 ms). It also switches if its controller has known no quorum leader for a
  * second, because that controller may be cut off and have stale metadata.
  */
-import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/distance';
+import { withConnectLatency, type ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import { brokerId, logIndex, term } from '@relevo/base/ids';
 import type { BrokerId } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';

@@ -3,7 +3,7 @@ import type { BrokerId } from '@relevo/base/ids';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import { BacklogsService, backlog } from '@relevo/rpc/gen/cluster/backlog';
-import type { BrokerConnections } from './connections.ts';
+import type { BrokerConnections } from './broker-connections.ts';
 
 /** Timeout for asking a leader for its offsets. It is short, since one slow leader delays the whole lag report. */
 const DEADLINE_MS = 2_000;

@@ -31,10 +31,10 @@ import {
   validateCallResponse,
 } from './calls/schema.ts';
 import type { CallDefinition, StreamDefinition } from './calls/schema.ts';
-import { BrokerConnections, NoAnswerError } from './connections.ts';
-import type { BrokerConnectionsDeps } from './connections.ts';
-import { MultiplexedLink } from './link.ts';
-import type { MultiplexedLinkOptions, LinkSender } from './link.ts';
+import { BrokerConnections, NoAnswerError } from './broker-connections.ts';
+import type { BrokerConnectionsDeps } from './broker-connections.ts';
+import { MultiplexedLink } from './multiplexed-link.ts';
+import type { MultiplexedLinkOptions, LinkSender } from './multiplexed-link.ts';
 import { openLocalStream } from './local-stream.ts';
 import { mapEvents, mapStream } from './mapped-stream.ts';
 

@@ -4,7 +4,7 @@ import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import type { CopyLinks } from '@relevo/coordination/shares/share-calls';
 import { CopyLinksService } from '@relevo/rpc/gen/cluster/copy-links';
-import type { BrokerConnections } from './connections.ts';
+import type { BrokerConnections } from './broker-connections.ts';
 
 const DEADLINE_MS = 5_000;
 

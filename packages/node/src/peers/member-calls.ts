@@ -10,7 +10,7 @@ import {
 import type { MemberRequest, MemberResponse } from '@relevo/rpc/gen/client/groups';
 import type { BrokerStream } from './broker-calls.ts';
 import type { MemberAnswer, MemberCall } from './calls/groups.ts';
-import type { BrokerConnections } from './connections.ts';
+import type { BrokerConnections } from './broker-connections.ts';
 import { mapEvents, mapStream } from './mapped-stream.ts';
 
 /**

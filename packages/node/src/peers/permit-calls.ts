@@ -5,7 +5,7 @@ import type { Route } from '@relevo/base/ports';
 import type { PermitAnswer, PermitPoll } from '@relevo/coordination/shares/permit-bucket';
 import { PermitsService } from '@relevo/rpc/gen/cluster/permits';
 import type { IsPrioritizedRequest, IsPrioritizedResponse } from '@relevo/rpc/gen/cluster/permits';
-import type { BrokerConnections } from './connections.ts';
+import type { BrokerConnections } from './broker-connections.ts';
 
 /** The permits in an answer that misses this deadline are lost. A call to a dead broker ends sooner, when it is fenced. */
 const DEADLINE_MS = 10_000;

@@ -4,7 +4,7 @@ import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import { TopicQueuesService } from '@relevo/rpc/gen/cluster/topic-queues';
 import type { ListTopicQueuesRequest as Request } from '@relevo/rpc/gen/cluster/topic-queues';
-import type { BrokerConnections } from './connections.ts';
+import type { BrokerConnections } from './broker-connections.ts';
 
 const DEADLINE_MS = 3_000;
 

@@ -4,7 +4,7 @@ import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import type { Violation } from '@relevo/rpc/gen/client/schemas';
 import { ViolationsService as methods } from '@relevo/rpc/gen/cluster/violations';
-import type { BrokerConnections } from './connections.ts';
+import type { BrokerConnections } from './broker-connections.ts';
 
 export type { Violation };
 

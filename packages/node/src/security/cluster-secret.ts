@@ -5,7 +5,7 @@
  * then only the new one.
  */
 import { utf8Decode, utf8Encode } from '@relevo/base/bytes';
-import { encodingFromBom, decodeTextFile, detectUtf16WithoutBom } from '@relevo/base/saved-text';
+import { encodingFromBom, decodeTextFile, detectUtf16WithoutBom } from '@relevo/base/text-files';
 
 const SECRET_LENGTH_MIN = 32;
 const SECRET_LENGTH_MAX = 1024;

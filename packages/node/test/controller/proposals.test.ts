@@ -9,7 +9,7 @@ import { imageHash } from '@relevo/controller/metadata/image-hash';
 import { violationsOf } from '@relevo/controller/metadata/invariants';
 import { replay } from '@relevo/controller/replay';
 import { TOPIC_DEFAULTS } from '@relevo/controller/settings/topic-config';
-import { ENTRY_BYTES_MAX, MetadataProposals } from '#compiled/controller/proposals';
+import { ENTRY_BYTES_MAX, MetadataProposals } from '#compiled/controller/metadata-proposals';
 import { decodeRecords } from '#compiled/metadata/record-codec';
 import { describe, expect, test } from 'vitest';
 

@@ -2,7 +2,7 @@ import { brokerId } from '@relevo/base/ids';
 import type { Ports, ProbeResult } from '@relevo/base/ports';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
-import { VoterAddressCheck } from '#compiled/metadata/quorum-names';
+import { VoterAddressCheck } from '#compiled/metadata/voter-address-check';
 
 const VOTERS = [1, 2, 3].map((id) => ({ id: brokerId(id), address: `broker-${id}:9093` }));
 

@@ -1,5 +1,5 @@
 import type { Ports } from '@relevo/base/ports';
-import { AppendScheduler } from '#compiled/coordinators/append-rounds';
+import { AppendScheduler } from '#compiled/coordinators/append-scheduler';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 

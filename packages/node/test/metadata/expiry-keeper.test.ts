@@ -1,7 +1,7 @@
 import { EMPTY_IMAGE } from '@relevo/controller/image';
 import { PromMetrics } from '@relevo/runtime/metrics';
 import { expect, test } from 'vitest';
-import { RetentionClock } from '#compiled/metadata/expiry-keeper';
+import { RetentionClock } from '#compiled/metadata/retention-clock';
 
 const DAY_MS = 24 * 3_600_000;
 const START_MS = 1_800_000_000_000;

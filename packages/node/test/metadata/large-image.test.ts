@@ -1,5 +1,5 @@
 /** An image that is large enough for layered maps, snapshots in several turns, and the warning about replicas. */
-import { ControllerEventLogger } from '#compiled/controller/event-log';
+import { ControllerEventLogger } from '#compiled/controller/controller-event-logger';
 import { MetadataStreams } from '#compiled/controller/metadata-streams';
 import { MetadataPublisher } from '#compiled/metadata/metadata-publisher';
 import {

@@ -8,8 +8,8 @@ import { ACTIVITY_STREAM } from '#compiled/peers/calls/inspection';
 import { MQTT_RETAINED_SHARD_CALL } from '#compiled/peers/calls/mqtt';
 import { PROXY_ACKNOWLEDGE, PROXY_RELEASE_ALL } from '#compiled/peers/calls/queues';
 import { LEASES_PROGRESS } from '#compiled/peers/calls/stateless';
-import { NoAnswerError } from '#compiled/peers/connections';
-import { legacyGroupCall, legacyGroupRoutes } from '#compiled/peers/old-group-calls';
+import { NoAnswerError } from '#compiled/peers/broker-connections';
+import { legacyGroupCall, legacyGroupRoutes } from '#compiled/peers/legacy-group-calls';
 import { World } from '@relevo/simulation/world';
 import { describe, expect, test } from 'vitest';
 

@@ -12,8 +12,8 @@ import type {
   Transport,
 } from '@relevo/base/ports';
 import { route } from '@relevo/base/ports';
-import { authenticatedPath, rawMethod } from '#compiled/security/member-routes';
-import { PeerAuth } from '#compiled/security/members';
+import { authenticatedPath, rawMethod } from '#compiled/security/peer-auth-routes';
+import { PeerAuth } from '#compiled/security/peer-auth';
 import { World } from '@relevo/simulation/world';
 import { expect, test } from 'vitest';
 import { transportContract } from '../../../base/test/transport-contract.ts';

@@ -1,15 +1,15 @@
 /** Builds the services for the names of jobs, and lets the names that this broker coordinates expire. */
 import type { NodeComponent } from '@relevo/node/component';
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import type { JobNameWatchers } from '@relevo/services/relay/create-keyed-sends';
+import type { JobNameWatchers } from '@relevo/services/relay/create-idempotent-sends';
 import { SingleJobService } from './job-calls.ts';
 import type { SingleJobServiceDeps } from './job-calls.ts';
-import { JobNameExpiry } from './name-expiry.ts';
-import type { JobNameExpiryDeps } from './name-expiry.ts';
-import { JobNameStore } from './name-store.ts';
-import type { JobNameStoreDeps } from './name-store.ts';
-import { NamedJobSends } from './named-sends.ts';
-import type { NamedJobSendsDeps } from './named-sends.ts';
+import { JobNameExpiry } from './job-name-expiry.ts';
+import type { JobNameExpiryDeps } from './job-name-expiry.ts';
+import { JobNameStore } from './job-name-store.ts';
+import type { JobNameStoreDeps } from './job-name-store.ts';
+import { NamedJobSends } from './named-job-sends.ts';
+import type { NamedJobSendsDeps } from './named-job-sends.ts';
 import { TopicQueues } from './topic-queues.ts';
 import type { TopicQueuesDeps } from './topic-queues.ts';
 

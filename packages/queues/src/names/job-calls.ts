@@ -7,7 +7,7 @@ import type { Caller } from '@relevo/services/core/caller';
 import type { CancelJobResult, QueueAdmin } from '../services/queue-admin.ts';
 import { latestWrittenJob, unlessLostInFailover } from './job-name.ts';
 import type { JobNameEntry } from './job-name.ts';
-import type { JobNameKey, JobNameStore, JobNameStoreDeps } from './name-store.ts';
+import type { JobNameKey, JobNameStore, JobNameStoreDeps } from './job-name-store.ts';
 
 /** How often a look-up follows a name whose job is replaced meanwhile. */
 const LOOK_UPS_MAX = 20;

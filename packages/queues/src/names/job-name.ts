@@ -10,7 +10,7 @@
  */
 import type { LiveTopic } from '@relevo/controller/image';
 import { timelineOf } from '@relevo/controller/metadata/topic-image';
-import type { SendPlan } from '@relevo/services/relay/keyed-sends';
+import type { SendPlan } from '@relevo/services/relay/idempotent-sends';
 import type { Receipt } from '@relevo/services/relay/records';
 
 /** A name remembers the senders of this many generations. A replacement that is further behind is dropped. */

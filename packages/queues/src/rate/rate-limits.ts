@@ -5,8 +5,8 @@ import type { BrokerCalls } from '@relevo/node/peers/broker-calls';
 import { ratePermitsRoute, pollRatePermits } from '@relevo/node/peers/permit-calls';
 import { PermitIssuer } from './permit-issuer.ts';
 import type { PermitIssuerDeps } from './permit-issuer.ts';
-import { QueueThrottle } from './throttle.ts';
-import type { QueueThrottleDeps } from './throttle.ts';
+import { QueueThrottle } from './queue-throttle.ts';
+import type { QueueThrottleDeps } from './queue-throttle.ts';
 
 interface QueueRateLimitsDeps extends PermitIssuerDeps, Omit<QueueThrottleDeps, 'poll'> {
   readonly brokerCalls: BrokerCalls;

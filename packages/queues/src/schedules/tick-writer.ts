@@ -29,14 +29,14 @@ import type {
   ScheduleId,
 } from '@relevo/coordination/schedules/stored-schedule';
 import { WAITS_FOR_CLOCK_PROBLEM } from '@relevo/domain/schedules';
-import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '@relevo/groups/log-offsets';
-import type { LogOffsetLookup } from '@relevo/groups/log-offsets';
+import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '@relevo/groups/log-offset-lookup';
+import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
 import type { Coordinators } from '@relevo/node/coordinators/coordinators';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import { partitionForKey } from '@relevo/record/murmur2';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import { callerFromIdentity } from '@relevo/services/core/caller';
-import type { IdempotentSends, SendPlanStore } from '@relevo/services/relay/keyed-sends';
+import type { IdempotentSends, SendPlanStore } from '@relevo/services/relay/idempotent-sends';
 import type { Relay } from '@relevo/services/relay/relay';
 import { isScheduleTick, scheduleTickRecord } from './tick-record.ts';
 

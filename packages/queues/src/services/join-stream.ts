@@ -7,7 +7,7 @@ import type { TimerHandle } from '@relevo/base/ports';
 import { alignDelayToSecond } from '@relevo/base/sleep';
 import { boundedReport } from '@relevo/domain/reader-report';
 import type { ReaderReport } from '@relevo/domain/reader-report';
-import type { WorkerPriorities } from './joined-priorities.ts';
+import type { WorkerPriorities } from './worker-priorities.ts';
 import { QueueMember } from './queue-member.ts';
 import type { Subscription } from './queue-member.ts';
 import type { QueueCall, WorkerDeps, QueueStream } from './queue-stream.ts';

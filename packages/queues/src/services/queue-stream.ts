@@ -23,7 +23,7 @@ import type { PartitionIo, Refusal } from '@relevo/replicas/partition-io';
 import type { AccessControl } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { FetchBudget } from '@relevo/services/core/fetch-budget';
-import type { TopicMetadataService } from '@relevo/services/core/topics';
+import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import { jobControlUnsupportedError } from '../shares/jobs-level.ts';
 import type { ShareIo } from '../shares/share-io.ts';
 import type { QueueSettings } from './queue-settings.ts';

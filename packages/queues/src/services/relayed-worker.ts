@@ -24,7 +24,7 @@ import type {
 } from '@relevo/client-core/work/work-session';
 import type { BrokerCalls, BrokerStream } from '@relevo/node/peers/broker-calls';
 import { QUEUE_WORKER_STREAM } from '@relevo/node/peers/calls/queues';
-import { legacyWorkerRelay } from '@relevo/node/peers/older-work';
+import { legacyWorkerRelay } from '@relevo/node/peers/legacy-worker-relay';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import type { Caller } from '@relevo/services/core/caller';
 import type { MemoryReservation } from '@relevo/services/core/memory-pool';
@@ -34,7 +34,7 @@ import { QueueMember } from './queue-member.ts';
 import type { Subscription } from './queue-member.ts';
 import { JOB_MESSAGE_TARGET_BYTES, validateJobAction, jobOutcomeOf } from './queue-stream.ts';
 import type { QueueCall, QueueStream, WorkerDeps } from './queue-stream.ts';
-import type { WorkerStreams } from './workers.ts';
+import type { WorkerStreams } from './worker-streams.ts';
 
 /** At most this many characters of the client id go into the member id. */
 const CLIENT_ID_LENGTH = 100;

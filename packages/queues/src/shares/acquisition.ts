@@ -13,8 +13,12 @@ import type {
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
 import { countJobs } from '../rate/permits.ts';
 import type { PermitGrant } from '../rate/permits.ts';
-import { NO_RECORDS } from './running-share.ts';
-import type { GrantedRecords, RunningSharePartition, AcquireWaiter } from './running-share.ts';
+import { NO_RECORDS } from './running-share-partition.ts';
+import type {
+  GrantedRecords,
+  RunningSharePartition,
+  AcquireWaiter,
+} from './running-share-partition.ts';
 import type { ShareDeps } from './share-deps.ts';
 
 /**

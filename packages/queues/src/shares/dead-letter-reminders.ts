@@ -11,7 +11,7 @@ import type { SharePartitionId } from '@relevo/coordination/shares/share-calls';
 import { PARTITIONS_PER_CALL_MAX } from '@relevo/coordination/shares/share-calls';
 import type { BrokerCall, BrokerCalls } from '@relevo/node/peers/broker-calls';
 import { LOAD_SHARES } from '@relevo/node/peers/calls/queues';
-import type { SharePartitionManager } from './led-shares.ts';
+import type { SharePartitionManager } from './share-partition-manager.ts';
 import { topicAt } from './partition-leaders.ts';
 import type { ShareDeps } from './share-deps.ts';
 

@@ -25,10 +25,10 @@ import type {
 import { INSPECT_SHARE, UNLOAD_SHARE } from '@relevo/node/peers/calls/queues';
 import { jobCopyLinksRoute, sendJobCopyLinks } from '@relevo/node/peers/copy-link-calls';
 import type { PartitionAddress, Refusal } from '@relevo/replicas/partition-io';
-import { groupNameRefusal } from './led-shares.ts';
-import type { SharePartitionManager } from './led-shares.ts';
+import { groupNameRefusal } from './share-partition-manager.ts';
+import type { SharePartitionManager } from './share-partition-manager.ts';
 import { leaderOf, topicAt } from './partition-leaders.ts';
-import { RunningSharePartition } from './running-share.ts';
+import { RunningSharePartition } from './running-share-partition.ts';
 import type { ShareDeps } from './share-deps.ts';
 import type { JobSelection, ShareStart } from './share-io.ts';
 

@@ -13,7 +13,7 @@ import type { QueueRateLimits } from '../rate/rate-limits.ts';
 import type { BatchCache } from './batch-cache.ts';
 import type { DeadLetterTopics } from './dead-letter-topics.ts';
 import type { DeliveryLease } from './delivery-lease.ts';
-import type { ReadLimiter } from './read-turns.ts';
+import type { ReadLimiter } from './read-limiter.ts';
 import type { LockWatcher } from './share-io.ts';
 import type { ShareMetrics } from './share-metrics.ts';
 

@@ -1,10 +1,10 @@
 /**
  * The options, dependencies and helpers shared by a broker's code for tiered storage and backups.
  */
-import type { RestorePointCatalog } from '@relevo/archive/catalog';
-import type { NewObject, ArchiveObjects } from '@relevo/archive/objects';
+import type { RestorePointCatalog } from '@relevo/archive/restore-point-catalog';
+import type { NewObject, ArchiveObjects } from '@relevo/archive/archive-objects';
 import type { RemoteLogs, RemoteLogsOptions } from '@relevo/archive/remote-logs';
-import type { ConnectLatencyDeps } from '@relevo/base/distance';
+import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
 import type { ExpiryClock } from '@relevo/base/expiry-clock';
 import type { BrokerId } from '@relevo/base/ids';
 import type { Ports } from '@relevo/base/ports';
@@ -15,7 +15,7 @@ import type { TopicSettings } from '@relevo/controller/settings/topic-config';
 import type { PointerProposal } from '@relevo/rpc/gen/cluster/archive';
 import type { PartitionTable } from '../partition-table.ts';
 import type { Partition } from '../partition.ts';
-import type { HighWatermarkPauses } from '../watermark-holds.ts';
+import type { HighWatermarkPauses } from '../high-watermark-pauses.ts';
 
 export interface ArchiveOptions extends RemoteLogsOptions {
   /**

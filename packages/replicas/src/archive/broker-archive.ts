@@ -2,17 +2,17 @@
  * A broker's side of tiered storage and restore points. It connects the parts in this folder, and
  * schedules the uploads and remote retention of each leader. See packages/archive/README.md.
  */
-import { RestorePointCatalog } from '@relevo/archive/catalog';
+import { RestorePointCatalog } from '@relevo/archive/restore-point-catalog';
 import { PendingLoad, untilLoaded } from '@relevo/archive/loading';
-import { expectedErrorMessage, storeUnavailableError } from '@relevo/archive/objects';
-import type { NewObject } from '@relevo/archive/objects';
+import { expectedErrorMessage, storeUnavailableError } from '@relevo/archive/archive-objects';
+import type { NewObject } from '@relevo/archive/archive-objects';
 import { createRateLimiter } from '@relevo/archive/rate-limit';
 import { RemoteLogs, sliceBatches } from '@relevo/archive/remote-logs';
 import type { RemoteLogsDeps } from '@relevo/archive/remote-logs';
 import { defined } from '@relevo/base/assert';
 import { checkedUuid } from '@relevo/base/checked-ids';
 import type { Offset } from '@relevo/base/ids';
-import { rateLimitedLogger } from '@relevo/base/limited-logger';
+import { rateLimitedLogger } from '@relevo/base/rate-limited-logger';
 import { route } from '@relevo/base/ports';
 import type { Route, TimerHandle } from '@relevo/base/ports';
 import { backoffMs } from '@relevo/base/retry';
@@ -24,18 +24,18 @@ import type { BrokerUploads, RepairedUploads, TopicUploads } from '@relevo/rpc/g
 import type { DamagedSpan } from '@relevo/rpc/gen/cluster/archive-objects';
 import type { LeaderRole } from '../leader-role.ts';
 import type { Partition } from '../partition.ts';
-import type { BackgroundWork } from '../quiescence.ts';
+import type { BackgroundWork } from '../idle-replica-suspender.ts';
 import type { ArchiveEnvironment, ArchiveOptions } from './archive-parts.ts';
-import { RestorePointUploads } from './point-uploads.ts';
-import { ArchivePointerCommits } from './pointer-commits.ts';
-import type { ArchivePointerCommitsDeps } from './pointer-commits.ts';
-import { RemoteLogLoader } from './store-loads.ts';
+import { RestorePointUploads } from './restore-point-uploads.ts';
+import { ArchivePointerCommits } from './archive-pointer-commits.ts';
+import type { ArchivePointerCommitsDeps } from './archive-pointer-commits.ts';
+import { RemoteLogLoader } from './remote-log-loader.ts';
 import { RemoteReads } from './remote-reads.ts';
 import { RemoteRetention } from './remote-retention.ts';
 import type { RemoteRetentionCallbacks } from './remote-retention.ts';
-import { UploadVerifier } from './upload-checks.ts';
-import type { UploadVerifierDeps } from './upload-checks.ts';
-import { UploadPurger } from './upload-refresh.ts';
+import { UploadVerifier } from './upload-verifier.ts';
+import type { UploadVerifierDeps } from './upload-verifier.ts';
+import { UploadPurger } from './upload-purger.ts';
 import { Uploader, withStartOffset } from './uploader.ts';
 
 const TICK_MS = 500;

@@ -3,7 +3,7 @@
  * with a StoreError.
  */
 import { PendingLoad, untilLoaded } from '@relevo/archive/loading';
-import { isMissingOrDamaged } from '@relevo/archive/objects';
+import { isMissingOrDamaged } from '@relevo/archive/archive-objects';
 import type { BatchBlock } from '@relevo/archive/range-writer';
 import { sliceBatches } from '@relevo/archive/remote-logs';
 import type { RemoteLogs } from '@relevo/archive/remote-logs';
@@ -15,7 +15,7 @@ import type { EpochEntry } from '@relevo/log/files/leader-epoch-cache';
 import type { TimestampedOffset } from '@relevo/log/segment/time-lookup';
 import type { EpochEnd } from '@relevo/replication/divergence';
 import type { Partition } from '../partition.ts';
-import type { UploadVerifierDeps } from './upload-checks.ts';
+import type { UploadVerifierDeps } from './upload-verifier.ts';
 
 export class RemoteReads {
   readonly #remote: RemoteLogs;

@@ -1,7 +1,7 @@
 /** Removes records from a partition's index in the object store after a mirror has truncated them from the log. */
 import { rangeObjectKey } from '@relevo/archive/keys';
 import { rewoundManifest } from '@relevo/archive/manifest-edits';
-import { expectedErrorMessage, storeUnavailableError } from '@relevo/archive/objects';
+import { expectedErrorMessage, storeUnavailableError } from '@relevo/archive/archive-objects';
 import { defined } from '@relevo/base/assert';
 import { manifestListsRewound } from '@relevo/controller/mirrors/rewinds';
 import type { Partition } from '../partition.ts';

@@ -17,10 +17,10 @@ import {
   isMissingOrDamaged,
   storeUnavailableError,
   undefinedIfLost,
-} from '@relevo/archive/objects';
+} from '@relevo/archive/archive-objects';
 import { BLOCK_BYTES, RangeWriter } from '@relevo/archive/range-writer';
 import type { BatchBlock } from '@relevo/archive/range-writer';
-import type { OffsetSpan } from '@relevo/archive/read-back';
+import type { OffsetSpan } from '@relevo/archive/verify-upload';
 import { assert, defined } from '@relevo/base/assert';
 import { ApiError } from '@relevo/base/errors';
 import type { Offset } from '@relevo/base/ids';

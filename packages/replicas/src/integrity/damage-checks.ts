@@ -1,7 +1,7 @@
 /**
  * Handles reports from followers and clients that records from this leader arrived damaged. A
  * report may be false, so the leader checks that part of its log. If the log is damaged, it is
- * repaired (`repairs.ts`). Otherwise the damage happened in transit, and a warning is logged.
+ * repaired (`log-repairs.ts`). Otherwise the damage happened in transit, and a warning is logged.
  *
  *     report ──> not the leader, offset not in the log, check running, or too soon: ignored
  *            └─> check ──> damaged: the log is repaired

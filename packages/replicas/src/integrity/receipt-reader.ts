@@ -2,7 +2,7 @@
  * Verifies produce receipts: checks whether the acknowledged record that a receipt names is in the
  * files of this broker's replica, be it leader or follower.
  */
-import { isMissingOrDamaged } from '@relevo/archive/objects';
+import { isMissingOrDamaged } from '@relevo/archive/archive-objects';
 import type { Offset } from '@relevo/base/ids';
 import { StoreError } from '@relevo/base/object-store';
 import type { Crc32c } from '@relevo/base/ports';

@@ -19,7 +19,7 @@ import type {
 } from '@relevo/rpc/gen/cluster/controller';
 import { storedPartition } from '@relevo/controller/metadata/partition-image';
 import type { Partition } from '../partition.ts';
-import type { EndOfTurnQueue } from '../loop-turn.ts';
+import type { EndOfTurnQueue } from '../end-of-turn-queue.ts';
 
 /** The most replicas that one request reports to the controller. */
 export const REPORTS_PER_REQUEST = 5_000;

@@ -8,7 +8,7 @@ import { PendingLoad } from '@relevo/archive/loading';
 import { ApiError } from '@relevo/base/errors';
 import { NO_LEADER_EPOCH } from '@relevo/base/ids';
 import type { LeaderEpoch, Offset } from '@relevo/base/ids';
-import { rateLimitedLogger } from '@relevo/base/limited-logger';
+import { rateLimitedLogger } from '@relevo/base/rate-limited-logger';
 import type { StoreError } from '@relevo/base/object-store';
 import type { Clock, Logger, Timers } from '@relevo/base/ports';
 import type { ClusterImage } from '@relevo/controller/image';

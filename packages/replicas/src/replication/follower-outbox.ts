@@ -13,8 +13,8 @@ import type {
 import type { FollowerReads } from '../follower-reads.ts';
 import type { FollowerRole, Partition } from '../partition.ts';
 import type { ClientLatency } from '@relevo/replication/client-latency';
-import type { FollowerLogStarts } from './log-starts.ts';
-import type { EndOfTurnQueue } from '../loop-turn.ts';
+import type { FollowerLogStarts } from './follower-log-starts.ts';
+import type { EndOfTurnQueue } from '../end-of-turn-queue.ts';
 
 /** The flow-control window: how many bytes the leader may have sent that this follower has not appended yet. */
 export const REPLICATION_WINDOW_BYTES: number = 16 * 1024 * 1024;

@@ -25,8 +25,8 @@ import type {
   PartitionProposal,
 } from '@relevo/rpc/gen/cluster/controller';
 import type { Partition } from '../partition.ts';
-import type { EndOfTurnQueue } from '../loop-turn.ts';
-import type { IsrManager } from './in-sync-sets.ts';
+import type { EndOfTurnQueue } from '../end-of-turn-queue.ts';
+import type { IsrManager } from './isr-manager.ts';
 
 /** The most ISR proposals in one request to the controller. */
 export const PROPOSALS_PER_REQUEST = 5_000;

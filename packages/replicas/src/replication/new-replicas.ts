@@ -8,7 +8,7 @@ import type { CopyObstacle } from '@relevo/controller/brokers/cluster-load';
 import { copiesLedBy } from '@relevo/controller/moves/copy-limits';
 import type { LeaderCopies, ThrottleOf } from '@relevo/controller/moves/copy-limits';
 import type { ClusterImage } from '@relevo/controller/image';
-import { ByteTokenBucket } from '@relevo/replication/copy-pace';
+import { ByteTokenBucket } from '@relevo/replication/copy-throttle';
 import type { CopyProgress } from '@relevo/rpc/gen/cluster/load';
 import { estimateBytesFrom } from '../log-sizes.ts';
 import type { Partition } from '../partition.ts';

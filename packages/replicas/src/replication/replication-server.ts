@@ -27,11 +27,11 @@ import type {
 } from '@relevo/rpc/gen/cluster/replication';
 import type { DamageChecks } from '../integrity/damage-checks.ts';
 import type { LeaderRole } from '../leader-role.ts';
-import type { LogRepairs } from '../integrity/repairs.ts';
+import type { LogRepairs } from '../integrity/log-repairs.ts';
 import type { Partition } from '../partition.ts';
 import type { RecordDeletions } from '../cleanup/record-deletions.ts';
 import type { PartitionTable } from '../partition-table.ts';
-import type { ReassignmentThrottleDeps } from './paced-copies.ts';
+import type { ReassignmentThrottleDeps } from './reassignment-throttle.ts';
 import { ReplicationSession } from './replication-session.ts';
 
 /**

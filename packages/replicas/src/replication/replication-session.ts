@@ -27,9 +27,9 @@ import type {
 import { nextOffsetAt, sizeInBytesAt } from '@relevo/record/batch-header';
 import type { LeaderRole, FollowerSubscriber } from '../leader-role.ts';
 import type { Partition } from '../partition.ts';
-import { ReassignmentThrottle } from './paced-copies.ts';
-import type { ReassignmentThrottleDeps, ThrottledCopy } from './paced-copies.ts';
-import type { LogRepairs } from '../integrity/repairs.ts';
+import { ReassignmentThrottle } from './reassignment-throttle.ts';
+import type { ReassignmentThrottleDeps, ThrottledCopy } from './reassignment-throttle.ts';
+import type { LogRepairs } from '../integrity/log-repairs.ts';
 
 /** Target size of a message; a single larger batch is sent alone. */
 export const MESSAGE_TARGET_BYTES: number = 1024 * 1024;

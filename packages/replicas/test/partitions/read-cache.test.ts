@@ -3,8 +3,8 @@ import { expect, test } from 'vitest';
 import { endOffsetOf } from '@relevo/record/validate';
 import { INTERNAL_CALLER } from '@relevo/services/core/access';
 import { createFetchBudget } from '@relevo/services/core/fetch-budget';
-import { FetchRequestHandler } from '@relevo/services/core/fetches';
-import type { FetchRequest, FetchTarget } from '@relevo/services/core/fetches';
+import { FetchRequestHandler } from '@relevo/services/core/fetch-request-handler';
+import type { FetchRequest, FetchTarget } from '@relevo/services/core/fetch-request-handler';
 import { PartitionWorld } from '../../../server/test/partitions/partition-world.ts';
 import { leading, replicated } from '../../../server/test/partitions/replicated-world.ts';
 

@@ -9,7 +9,7 @@ import { INVALID } from './parts/part.ts';
 import type { Part } from './parts/part.ts';
 import { checkValue, isRecord } from './payload.ts';
 import { stripForbiddenProperties } from './project.ts';
-import { isDeepEqual } from './same.ts';
+import { isDeepEqual } from './deep-equal.ts';
 
 /** Picks the JSON to write for `value`. Returns `INVALID` if it cannot include a default such as `Date.now()`. */
 export function jsonToWrite(

@@ -9,8 +9,8 @@ import { pathText } from './node.ts';
 import { INVALID, mapMembers, memberOf, refusal } from './parts/part.ts';
 import type { Part, Path } from './parts/part.ts';
 import { isRecord } from './payload.ts';
-import { parseOriginOf } from './readings.ts';
-import { isDeepEqual } from './same.ts';
+import { parseOriginOf } from './parse-origins.ts';
+import { isDeepEqual } from './deep-equal.ts';
 
 const INPUTS_MAX = 1_000;
 const INPUT_LENGTH_MAX = 200;

@@ -6,7 +6,7 @@ import { types } from 'node:util';
 import { INVALID, mapMembers, memberOf, refusal } from './parts/part.ts';
 import type { Part, Path } from './parts/part.ts';
 import { isJsonValue, isRecord } from './payload.ts';
-import { isDeepEqual } from './same.ts';
+import { isDeepEqual } from './deep-equal.ts';
 
 /** The pause between two test calls of a default function, so that one like `Date.now()` gives different values. */
 const CLOCK_TICK_MS = 2;

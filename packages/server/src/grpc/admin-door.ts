@@ -13,7 +13,7 @@ import {
 import type { ClusterAdminService } from '@relevo/services/core/admin';
 import type { BrokerSettingsService } from '@relevo/services/core/broker-settings';
 import type { LogDirs } from '@relevo/services/core/log-dirs';
-import type { DeletedTopicService } from '@relevo/services/core/topic-undo';
+import type { DeletedTopicService } from '@relevo/services/core/deleted-topic-service';
 import { grpcCaller } from './grpc-caller.ts';
 import { toTopicView } from './metadata-door.ts';
 

@@ -19,20 +19,24 @@ import {
   type ListedOffset,
 } from '@relevo/rpc/gen/client/fetch';
 import type { Caller } from '@relevo/services/core/caller';
-import { FetchBackpressure } from '@relevo/services/core/fetches';
+import { FetchBackpressure } from '@relevo/services/core/fetch-request-handler';
 import type {
   FetchReply,
   PartitionFetchOutcome,
   FetchRequestHandler,
   ReadIsolation,
-} from '@relevo/services/core/fetches';
+} from '@relevo/services/core/fetch-request-handler';
 import type {
   DeletionOutcome,
   OffsetOutcome,
   OffsetQuery,
   OffsetService,
-} from '@relevo/services/core/offsets';
-import type { PartitionAddress, Refusal, TopicMetadataService } from '@relevo/services/core/topics';
+} from '@relevo/services/core/offset-service';
+import type {
+  PartitionAddress,
+  Refusal,
+  TopicMetadataService,
+} from '@relevo/services/core/topic-metadata-service';
 import { grpcCaller } from './grpc-caller.ts';
 import { readIsolationOf } from './isolation.ts';
 import { enforceReceiveLimit } from './receive-limits.ts';

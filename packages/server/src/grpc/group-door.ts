@@ -7,8 +7,8 @@ import type { GroupServices } from '@relevo/groups/create-group-services';
 import type { GroupConsumers } from '@relevo/groups/relayed/group-consumers';
 import type { NodeComponent } from '@relevo/node/component';
 import { GroupsService as methods } from '@relevo/rpc/gen/client/groups';
-import type { TopicMetadataService } from '@relevo/services/core/topics';
-import type { TransactionService } from '@relevo/transactions/services/transactions';
+import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
+import type { TransactionService } from '@relevo/transactions/services/transaction-service';
 import { groupAdminRoutes } from './group-admin-door.ts';
 import { groupConsumeRoute } from './group-consume-door.ts';
 import {

@@ -18,7 +18,7 @@ import type { ListenerSecurity } from '@relevo/node/config/listener-security';
 import { AccessRevokedError } from '@relevo/services/core/caller';
 import type { SecurityServices } from '@relevo/services/security/create-security';
 import { payloadBytes } from '@relevo/services/security/quotas';
-import type { Login } from '@relevo/services/security/sessions';
+import type { Login } from '@relevo/services/security/auth-sessions';
 import { grpcCaller } from './grpc-caller.ts';
 import { LoginDoor } from './login-door.ts';
 import { BYTE_QUOTAS, ThrottledStream } from './throttled-stream.ts';

@@ -1,6 +1,6 @@
 import { ApiError } from '@relevo/base/errors';
 import { Isolation } from '@relevo/rpc/gen/client/fetch';
-import type { ReadIsolation } from '@relevo/services/core/fetches';
+import type { ReadIsolation } from '@relevo/services/core/fetch-request-handler';
 
 /**
  * Maps an isolation level to how far a request may read: the last stable offset (`stable`) or the

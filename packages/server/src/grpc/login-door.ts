@@ -18,11 +18,11 @@ import {
   LOGIN_BYTES_MAX,
   LOGIN_TIMEOUT_MS,
   authenticationError,
-} from '@relevo/services/security/logins';
-import type { UnauthenticatedClient } from '@relevo/services/security/logins';
+} from '@relevo/services/security/authenticator';
+import type { UnauthenticatedClient } from '@relevo/services/security/authenticator';
 import { beginSasl } from '@relevo/services/security/sasl';
 import type { SaslDeps, SaslStep } from '@relevo/services/security/sasl';
-import type { Login, AuthSession, AuthSessions } from '@relevo/services/security/sessions';
+import type { Login, AuthSession, AuthSessions } from '@relevo/services/security/auth-sessions';
 import { grpcCaller } from './grpc-caller.ts';
 
 const TICKET = 'Ticket ';

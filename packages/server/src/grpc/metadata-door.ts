@@ -17,9 +17,13 @@ import type { ClusterAdminService } from '@relevo/services/core/admin';
 import { partitionsEverLed } from '@relevo/services/core/metadata-watches';
 import type { MetadataChange, MetadataWatches } from '@relevo/services/core/metadata-watches';
 import { distinct } from '@relevo/services/core/request-limits';
-import { MetadataResponseCache } from '@relevo/services/core/shared-answers';
-import type { MissingTopic, Topic, TopicMetadataService } from '@relevo/services/core/topics';
-import type { AuthSessions } from '@relevo/services/security/sessions';
+import { MetadataResponseCache } from '@relevo/services/core/metadata-response-cache';
+import type {
+  MissingTopic,
+  Topic,
+  TopicMetadataService,
+} from '@relevo/services/core/topic-metadata-service';
+import type { AuthSessions } from '@relevo/services/security/auth-sessions';
 import { grpcCaller } from './grpc-caller.ts';
 import type { UnadvertisedHostHints } from './unadvertised-names.ts';
 

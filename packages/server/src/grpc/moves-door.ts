@@ -3,7 +3,7 @@ import { ERRORS } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
 import type { Route } from '@relevo/base/ports';
 import { MovesService as methods } from '@relevo/rpc/gen/client/moves';
-import type { ReassignmentService } from '@relevo/services/core/moves';
+import type { ReassignmentService } from '@relevo/services/core/reassignment-service';
 import { grpcCaller } from './grpc-caller.ts';
 
 export interface MovesDoorDeps {

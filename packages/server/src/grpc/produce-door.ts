@@ -9,9 +9,12 @@ import {
   type ProduceResponse,
 } from '@relevo/rpc/gen/client/produce';
 import type { Caller } from '@relevo/services/core/caller';
-import type { ProducerIdAllocator } from '@relevo/services/core/producer-ids';
-import type { AppendOutcome, ProduceRequestHandler } from '@relevo/services/core/produces';
-import type { TopicMetadataService } from '@relevo/services/core/topics';
+import type { ProducerIdAllocator } from '@relevo/services/core/producer-id-allocator';
+import type {
+  AppendOutcome,
+  ProduceRequestHandler,
+} from '@relevo/services/core/produce-request-handler';
+import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import { grpcCaller } from './grpc-caller.ts';
 import { ProduceStream } from './produce-stream.ts';
 

@@ -8,7 +8,7 @@ import type { NodeComponent } from '@relevo/node/component';
 import type { SingleJobService } from '@relevo/queues/names/job-calls';
 import type { QueueAdmin } from '@relevo/queues/services/queue-admin';
 import type { WorkerStreamHandler } from '@relevo/queues/services/relayed-worker';
-import type { WorkerStreams } from '@relevo/queues/services/workers';
+import type { WorkerStreams } from '@relevo/queues/services/worker-streams';
 import { QueueAdminService as methods } from '@relevo/rpc/gen/client/queue-admin';
 import type { QueueJobStatus } from '@relevo/rpc/gen/client/queue-admin';
 import { QueuesService } from '@relevo/rpc/gen/client/queues';

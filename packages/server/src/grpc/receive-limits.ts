@@ -7,7 +7,7 @@ import { LEGACY_BATCH_BYTES_MAX, LEGACY_RPC_MESSAGE_BYTES_MAX } from '@relevo/ba
 import { readBatchHeader } from '@relevo/record/batch-header';
 import { FetchResponseCodec, Isolation } from '@relevo/rpc/gen/client/fetch';
 import type { FetchRequest, FetchResponse, FetchedPartition } from '@relevo/rpc/gen/client/fetch';
-import { FETCH_BYTES_MAX } from '@relevo/services/core/fetches';
+import { FETCH_BYTES_MAX } from '@relevo/services/core/fetch-request-handler';
 import { receiveLimitAdvice } from '@relevo/services/core/request-limits';
 
 /**

@@ -1,17 +1,17 @@
 /** Wires up mirrors (replication from other clusters) by adapting this broker's services to `@relevo/mirrors`. */
 import { ApiError } from '@relevo/base/errors';
 import { NO_MEMBER } from '@relevo/groups/group-service';
-import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '@relevo/groups/log-offsets';
-import type { LogOffsetLookup } from '@relevo/groups/log-offsets';
+import { EARLIEST_TIMESTAMP, LATEST_TIMESTAMP } from '@relevo/groups/log-offset-lookup';
+import type { LogOffsetLookup } from '@relevo/groups/log-offset-lookup';
 import { createMirrors } from '@relevo/mirrors/create-mirrors';
 import type { CreateMirrorsDeps, MirrorServices } from '@relevo/mirrors/create-mirrors';
-import type { GroupCoordinators } from '@relevo/node/coordinators/groups';
+import type { GroupCoordinators } from '@relevo/node/coordinators/group-coordinators';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import { callerFromIdentity } from '@relevo/services/core/caller';
 import type { Caller } from '@relevo/services/core/caller';
-import { SubmittedSchema } from '@relevo/services/schemas/candidate';
+import { SubmittedSchema } from '@relevo/services/schemas/submitted-schema';
 import { loadSchemaParsers } from '@relevo/services/schemas/parsed-schemas';
-import { checkSubjectName } from '@relevo/services/schemas/schemas';
+import { checkSubjectName } from '@relevo/services/schemas/schema-service';
 import type { SecurityAdmin } from '@relevo/services/security/security-admin';
 import { aclRecord } from '@relevo/services/security/security-records';
 import { listTransactions } from '@relevo/transactions/coordinator/transaction-coordinators';

@@ -1,5 +1,5 @@
 import type { CreateMirrorsDeps } from '@relevo/mirrors/create-mirrors';
-import { isDynamicSetting } from '@relevo/node/config/changeable';
+import { isDynamicSetting } from '@relevo/node/config/dynamic-settings';
 import { parseSetting } from '@relevo/node/config/node-config';
 import type { NodeSettings } from '@relevo/node/config/node-settings';
 import { formatSettingValue } from '@relevo/node/config/setting-descriptions';

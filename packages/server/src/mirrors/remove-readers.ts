@@ -1,5 +1,5 @@
 import { ApiError } from '@relevo/base/errors';
-import type { GroupCoordinators } from '@relevo/node/coordinators/groups';
+import type { GroupCoordinators } from '@relevo/node/coordinators/group-coordinators';
 
 /** Removes from the selected consumer groups all members that subscribe to any of `topics`. Safe to retry. */
 export async function removeSubscribedMembers(

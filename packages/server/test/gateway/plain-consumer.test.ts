@@ -10,7 +10,7 @@ import { RECORDS_PER_TURN } from '@relevo/services/relay/decoded-batches';
 import type { RecordSink } from '@relevo/services/relay/records';
 import { Relay } from '@relevo/services/relay/relay';
 import type { RelayDeps } from '@relevo/services/relay/relay';
-import { openConsumeStream } from '#compiled/grpc/plain-door';
+import { openConsumeStream } from '#compiled/grpc/relay-door';
 import { expect, test } from 'vitest';
 import type { PartitionWorld, TestClient } from '../partitions/partition-world.ts';
 import { compactOn, leading } from '../partitions/replicated-world.ts';

@@ -1,9 +1,9 @@
-import { SEND_TIMEOUT_DEFAULT_MS } from '@relevo/services/relay/plain-producer';
+import { SEND_TIMEOUT_DEFAULT_MS } from '@relevo/services/relay/relay-producer';
 import {
   PENDING_BYTES_MAX,
   PARTITION_BYTES_MAX,
   PARTITION_WRITES_MAX,
-} from '@relevo/services/relay/plain-queue';
+} from '@relevo/services/relay/partition-write-queue';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { PlainSender, withOrders } from './plain-world.ts';

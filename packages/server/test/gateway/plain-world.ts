@@ -4,7 +4,7 @@ import { NO_BROKER } from '@relevo/base/ids';
 import { RpcError } from '@relevo/base/ports';
 import { TOPIC_DEFAULTS } from '@relevo/controller/settings/topic-config';
 import { BrokerCalls } from '@relevo/node/peers/broker-calls';
-import { legacyLeaderCalls } from '@relevo/node/peers/old-leaders';
+import { legacyLeaderCalls } from '@relevo/node/peers/legacy-leader-calls';
 import { AccessControl, INTERNAL_CALLER } from '@relevo/services/core/access';
 import { createFetchBudget } from '@relevo/services/core/fetch-budget';
 import type { Receipt, SendRequest } from '@relevo/services/relay/records';

@@ -4,7 +4,7 @@
  * broker gets them after its own delay. Tests fence and unfence brokers themselves.
  */
 import { gzipSync } from 'node:zlib';
-import { ArchiveObjects } from '@relevo/archive/objects';
+import { ArchiveObjects } from '@relevo/archive/archive-objects';
 import { utf8Decode } from '@relevo/base/bytes';
 import { ERRORS, ApiError } from '@relevo/base/errors';
 import {
@@ -65,11 +65,11 @@ import type { AlterPartitionsRequest } from '@relevo/rpc/gen/cluster/controller'
 import { AccessControl } from '@relevo/services/core/access';
 import type { Authorizer } from '@relevo/services/core/access';
 import { createFetchBudget } from '@relevo/services/core/fetch-budget';
-import { FetchRequestHandler } from '@relevo/services/core/fetches';
-import { OffsetService } from '@relevo/services/core/offsets';
-import { ProducerIdAllocator } from '@relevo/services/core/producer-ids';
-import { ProduceRequestHandler } from '@relevo/services/core/produces';
-import type { TopicMetadataService } from '@relevo/services/core/topics';
+import { FetchRequestHandler } from '@relevo/services/core/fetch-request-handler';
+import { OffsetService } from '@relevo/services/core/offset-service';
+import { ProducerIdAllocator } from '@relevo/services/core/producer-id-allocator';
+import { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
+import type { TopicMetadataService } from '@relevo/services/core/topic-metadata-service';
 import { simulatedCodecs } from '@relevo/simulation/simulated-codecs';
 import type { SimulatedProcess } from '@relevo/simulation/simulated-process';
 import { World } from '@relevo/simulation/world';

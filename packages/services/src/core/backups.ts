@@ -12,7 +12,7 @@ import { ArchiveAdminClient, NO_OBJECT_STORE_RESPONSE } from '@relevo/node/lifec
 import type { ArchiveAdminDeps } from '@relevo/node/lifecycle/admin-archive';
 import type { Caller } from './caller.ts';
 import { subjectReadCheckFor } from './schema-rights.ts';
-import type { DeletedTopicServiceDeps } from './topic-undo.ts';
+import type { DeletedTopicServiceDeps } from './deleted-topic-service.ts';
 
 export type BackupServiceDeps = Pick<DeletedTopicServiceDeps, 'access' | 'admin'> &
   Pick<Ports, 'random'> &

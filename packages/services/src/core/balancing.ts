@@ -7,8 +7,8 @@ import { checkDegradationLevel } from '@relevo/controller/brokers/degradation';
 import { METADATA_VERSION, VACANT_VOTES_LEVEL, levelOf } from '@relevo/controller/cluster/features';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
 import type { Caller } from './caller.ts';
-import { requireReassignmentSupport } from './moves.ts';
-import type { ReassignmentServiceDeps } from './moves.ts';
+import { requireReassignmentSupport } from './reassignment-service.ts';
+import type { ReassignmentServiceDeps } from './reassignment-service.ts';
 
 type Call = 'rebalance' | 'decommissionBroker' | 'planDecommission' | 'degradeBroker' | 'canStop';
 type RequestOf<One extends Call> = Parameters<ControllerAdminClient[One]>[0];

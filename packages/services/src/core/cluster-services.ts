@@ -11,7 +11,7 @@ import type { NodeDeps } from '@relevo/node/node-deps';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import { ClusterAdminService } from './admin.ts';
 import type { ClusterAdminServiceDeps } from './admin.ts';
-import { TopicAutoCreator } from './auto-topics.ts';
+import { TopicAutoCreator } from './topic-auto-creator.ts';
 import { BackupService } from './backups.ts';
 import type { BackupServiceDeps } from './backups.ts';
 import { BalancingService } from './balancing.ts';
@@ -19,11 +19,11 @@ import { BrokerSettingsService } from './broker-settings.ts';
 import { LogDirs } from './log-dirs.ts';
 import type { LogDirsDeps } from './log-dirs.ts';
 import { MetadataWatches } from './metadata-watches.ts';
-import { ReassignmentService } from './moves.ts';
+import { ReassignmentService } from './reassignment-service.ts';
 import type { NodeState } from './node-description.ts';
 import { registerOverloadMetrics, currentOverloads, type OverloadDeps } from './overloads.ts';
-import { TopicMetadataService } from './topics.ts';
-import { DeletedTopicService } from './topic-undo.ts';
+import { TopicMetadataService } from './topic-metadata-service.ts';
+import { DeletedTopicService } from './deleted-topic-service.ts';
 
 export interface ClusterServicesDeps
   extends

@@ -13,7 +13,7 @@ import { isNeverLed } from '@relevo/controller/image';
 import type { MetadataDelta } from '@relevo/controller/replay';
 import type { Caller } from './caller.ts';
 import { distinct } from './request-limits.ts';
-import type { DescribedMetadata, Topic, TopicMetadataService } from './topics.ts';
+import type { DescribedMetadata, Topic, TopicMetadataService } from './topic-metadata-service.ts';
 
 /**
  * The interval of the empty updates that idle watchers get. A longer silence tells a client that

@@ -10,13 +10,13 @@ import type { BrokerLifecycle } from '@relevo/node/lifecycle/broker-lifecycle';
 import type { ControllerClient } from '@relevo/node/lifecycle/controller-client';
 import type { PartitionIo } from '@relevo/replicas/partition-io';
 import type { AccessControl } from './access.ts';
-import { FetchRequestHandler } from './fetches.ts';
+import { FetchRequestHandler } from './fetch-request-handler.ts';
 import type { FetchBudget } from './fetch-budget.ts';
-import { OffsetService } from './offsets.ts';
-import { ProducerIdAllocator } from './producer-ids.ts';
-import { ProduceRequestHandler } from './produces.ts';
-import type { ProduceRequestHandlerDeps } from './produces.ts';
-import type { TopicMetadataService } from './topics.ts';
+import { OffsetService } from './offset-service.ts';
+import { ProducerIdAllocator } from './producer-id-allocator.ts';
+import { ProduceRequestHandler } from './produce-request-handler.ts';
+import type { ProduceRequestHandlerDeps } from './produce-request-handler.ts';
+import type { TopicMetadataService } from './topic-metadata-service.ts';
 
 export interface RecordServicesDeps
   extends Ports, Required<Pick<ProduceRequestHandlerDeps, 'checkFor'>> {

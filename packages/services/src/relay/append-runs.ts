@@ -19,11 +19,11 @@ import type {
 } from '@relevo/node/peers/keyed-send-calls';
 import { RELAY_PRODUCER } from '@relevo/replicas/partition-io';
 import { INTERNAL_CALLER } from '../core/access.ts';
-import type { AppendOutcome, ProduceRequestHandler } from '../core/produces.ts';
+import type { AppendOutcome, ProduceRequestHandler } from '../core/produce-request-handler.ts';
 import { APPEND_ATTEMPT_TIMEOUT_MS } from './leader-writer.ts';
 import type { LeaderWriterDeps } from './leader-writer.ts';
-import type { ClientSequence } from './numbered-sends.ts';
-import { buildBatches } from './plain-jobs.ts';
+import type { ClientSequence } from './sequenced-sends.ts';
+import { buildBatches } from './partition-writes.ts';
 import type { BatchPortion } from './portions.ts';
 
 export const NOT_WRITTEN_OUTCOME: RunAnswer = { appended: undefined, isInDoubt: false };

@@ -14,18 +14,18 @@ import type {
   LeaderLookUps,
   PartitionLeaderCalls,
 } from '@relevo/node/peers/leaders';
-import { legacyLeaderCalls } from '@relevo/node/peers/old-leaders';
+import { legacyLeaderCalls } from '@relevo/node/peers/legacy-leader-calls';
 import { defineAppendRun } from '@relevo/node/peers/keyed-send-calls';
 import { RELAY_PRODUCER } from '@relevo/replicas/partition-io';
 import { INTERNAL_CALLER } from '../core/access.ts';
-import type { PartitionFetchOutcome } from '../core/fetches.ts';
-import { hasMoreRecords } from '../core/fetches.ts';
+import type { PartitionFetchOutcome } from '../core/fetch-request-handler.ts';
+import { hasMoreRecords } from '../core/fetch-request-handler.ts';
 import type { RecordServices } from '../core/record-services.ts';
 import { serveAppendRun } from './append-runs.ts';
 import { Relay } from './relay.ts';
 import type { RelayDeps } from './relay.ts';
-import { SHORT_WAIT_MS } from './leader-fetches.ts';
-import { WriterFencing } from './writer-epochs.ts';
+import { SHORT_WAIT_MS } from './leader-fetcher.ts';
+import { WriterFencing } from './writer-fencing.ts';
 
 export interface CreateRelayDeps
   extends

@@ -25,8 +25,8 @@ import type {
   PartitionLeaderCalls,
 } from '@relevo/node/peers/leaders';
 import { receiptTokensOf } from '@relevo/record/receipt-token';
-import { buildBatch } from './plain-jobs.ts';
-import type { PartitionWrite } from './plain-jobs.ts';
+import { buildBatch } from './partition-writes.ts';
+import type { PartitionWrite } from './partition-writes.ts';
 
 /** The timeout of one attempt to append a batch. After it, the batch is resent to whichever broker leads then. */
 export const APPEND_ATTEMPT_TIMEOUT_MS = 3_000;

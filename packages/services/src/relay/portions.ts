@@ -1,8 +1,8 @@
 /** Assigns the records of a produce request to partitions, and splits them into batches. */
 import { ApiError } from '@relevo/base/errors';
 import { partitionForKey } from '@relevo/record/murmur2';
-import { measureRecord, splitByBatchSize } from './plain-jobs.ts';
-import type { PartitionWrite, MeasuredRecord, PartitionWriteResult } from './plain-jobs.ts';
+import { measureRecord, splitByBatchSize } from './partition-writes.ts';
+import type { PartitionWrite, MeasuredRecord, PartitionWriteResult } from './partition-writes.ts';
 import type { PlainRecord, Receipt } from './records.ts';
 
 /**

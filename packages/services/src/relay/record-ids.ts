@@ -1,5 +1,5 @@
 /**
- * Writes records that have ids. Each record is a request of its own in `keyed-sends.ts`, with its
+ * Writes records that have ids. Each record is a request of its own in `idempotent-sends.ts`, with its
  * id as the idempotency key, because a repeat may arrive alone or among other records.
  *
  * The ids of one call are claimed together, and its records are written together, so that they
@@ -16,13 +16,13 @@ import type { RecordHeader } from '@relevo/node/peers/calls/records';
 import type { Caller } from '../core/caller.ts';
 import { toBase64 } from '../security/passwords.ts';
 import type { OrderedBatchChain } from './append-runs.ts';
-import { IdempotencyKeyReusedError } from './keyed-sends.ts';
+import { IdempotencyKeyReusedError } from './idempotent-sends.ts';
 import type {
   ClaimedSend,
   IdempotentSend,
   IdempotentSends,
   IdempotentSendsDeps,
-} from './keyed-sends.ts';
+} from './idempotent-sends.ts';
 import { choosePartition } from './portions.ts';
 import type { PlainRecord, Receipt, SendRequest } from './records.ts';
 

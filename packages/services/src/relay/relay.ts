@@ -7,12 +7,12 @@ import type { NodeComponent } from '@relevo/node/component';
 import type { Caller } from '../core/caller.ts';
 import { BatchDecoder } from './decoded-batches.ts';
 import type { BatchDecoderDeps } from './decoded-batches.ts';
-import { LeaderFetcher } from './leader-fetches.ts';
-import { LeaderOffsetLookups } from './leader-offsets.ts';
-import { RelayConsumer, asApiError } from './plain-consumer.ts';
-import type { RelayConsumerDeps } from './plain-consumer.ts';
-import { RelayProducer } from './plain-producer.ts';
-import type { RelayProducerDeps } from './plain-producer.ts';
+import { LeaderFetcher } from './leader-fetcher.ts';
+import { LeaderOffsetLookups } from './leader-offset-lookups.ts';
+import { RelayConsumer, asApiError } from './relay-consumer.ts';
+import type { RelayConsumerDeps } from './relay-consumer.ts';
+import { RelayProducer } from './relay-producer.ts';
+import type { RelayProducerDeps } from './relay-producer.ts';
 import type {
   ConsumeRequest,
   RelayConsumerHandle,

@@ -2,7 +2,7 @@
 import { defined } from '@relevo/base/assert';
 import { utf8Encode } from '@relevo/base/bytes';
 import { BATCH_OVERHEAD } from '@relevo/record/batch-header';
-import { measureRecord } from './plain-jobs.ts';
+import { measureRecord } from './partition-writes.ts';
 import type { BatchLayout, BatchPortion } from './portions.ts';
 import type { PlainRecord, TraceContext } from './records.ts';
 

@@ -2,12 +2,12 @@
 import type { NodeComponent } from '@relevo/node/component';
 import { schemaViolationsRoute } from '@relevo/node/peers/violation-calls';
 import { ParsedSchemaCache } from './parsed-schemas.ts';
-import { RecordSchemaValidator } from './payload-checks.ts';
+import { RecordSchemaValidator } from './schema-validator.ts';
 import { SchemaChanges } from './schema-changes.ts';
 import type { SchemaChangesDeps } from './schema-changes.ts';
-import { SchemaService } from './schemas.ts';
-import { SchemaViolationCounter } from './violations.ts';
-import type { SchemaViolationCounterDeps } from './violations.ts';
+import { SchemaService } from './schema-service.ts';
+import { SchemaViolationCounter } from './schema-violation-counter.ts';
+import type { SchemaViolationCounterDeps } from './schema-violation-counter.ts';
 
 export interface SchemaServices {
   readonly schemas: SchemaService;

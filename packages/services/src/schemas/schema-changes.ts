@@ -21,9 +21,9 @@ import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client'
 import type { Caller } from '../core/caller.ts';
 import { withRetries } from '../core/failover-retries.ts';
 import type { RetryDeps } from '../core/failover-retries.ts';
-import type { SubmittedSchema, NewSchema } from './candidate.ts';
-import { checkSubjectName, toVersionedSchema } from './schemas.ts';
-import type { SchemaService, SchemaServiceDeps, VersionedSchema } from './schemas.ts';
+import type { SubmittedSchema, NewSchema } from './submitted-schema.ts';
+import { checkSubjectName, toVersionedSchema } from './schema-service.ts';
+import type { SchemaService, SchemaServiceDeps, VersionedSchema } from './schema-service.ts';
 
 /** How long a change of the registry is retried while concurrent changes keep making it stale. */
 const CONTENTION_MAX_MS = 10_000;

@@ -22,11 +22,11 @@ import { AclAuthorizer } from './acl-authorizer.ts';
 import { AuditWriter } from './audit-writer.ts';
 import type { AuditWriterDeps } from './audit-writer.ts';
 import { AuditLog } from './audit.ts';
-import { Authenticator } from './logins.ts';
+import { Authenticator } from './authenticator.ts';
 import { PasswordVerifier } from './passwords.ts';
 import { ClientQuotas } from './quotas.ts';
 import { SecurityAdmin } from './security-admin.ts';
-import { AuthSessions } from './sessions.ts';
+import { AuthSessions } from './auth-sessions.ts';
 
 /** The security services that the protocol handlers (doors) use. */
 export interface SecurityServices {

@@ -2,7 +2,7 @@
 import { GROUPS_TOPIC, SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import { coversAction } from '@relevo/base/rights';
 import type { Acl, Right } from '@relevo/base/rights';
-import { originOfStrandedTopic } from '@relevo/domain/saved-topics';
+import { originOfStrandedTopic } from '@relevo/domain/stranded-topics';
 import { SCHEDULES_TOPIC } from '@relevo/domain/schedules';
 import { contextOf, unqualifiedSubject } from '@relevo/domain/schema-contexts';
 import { TRANSACTIONS_TOPIC } from '@relevo/domain/transactions-topic';

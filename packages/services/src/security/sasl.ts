@@ -16,10 +16,10 @@ import type { Ports } from '@relevo/base/ports';
 import { hashOf, xor } from '@relevo/base/scram';
 import type { ScramMechanism } from '@relevo/base/scram';
 import { userOf } from '../core/caller.ts';
-import { authenticationError } from './logins.ts';
-import type { UnauthenticatedClient, Authenticator } from './logins.ts';
+import { authenticationError } from './authenticator.ts';
+import type { UnauthenticatedClient, Authenticator } from './authenticator.ts';
 import { toBase64, fromBase64 } from './passwords.ts';
-import type { Login } from './sessions.ts';
+import type { Login } from './auth-sessions.ts';
 
 /**
  * One step of a SASL exchange, to be called once with the client's next message. On failure it

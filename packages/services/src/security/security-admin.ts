@@ -12,7 +12,7 @@ import { validateRecord } from '@relevo/controller/records';
 import { checkSecurityLevel } from '@relevo/controller/cluster/security-commands';
 import type { AclMode } from '@relevo/node/config/security-config';
 import type { ControllerAdminClient } from '@relevo/node/lifecycle/admin-client';
-import type { AclFilterPrincipals } from '@relevo/node/lifecycle/change-subjects';
+import type { AclFilterPrincipals } from '@relevo/node/lifecycle/change-lock-keys';
 import type { MetadataFreshness } from '@relevo/node/lifecycle/metadata-freshness';
 import type { AccessControl } from '../core/access.ts';
 import { canonicalHost, userOf } from '../core/caller.ts';

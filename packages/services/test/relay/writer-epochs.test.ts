@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { WriterFencing } from '#compiled/relay/writer-epochs';
+import { WriterFencing } from '#compiled/relay/writer-fencing';
 import { expect, test } from 'vitest';
 
 function leader() {

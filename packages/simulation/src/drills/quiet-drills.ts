@@ -3,7 +3,7 @@ import { defined } from '@relevo/base/assert';
 import type { Partition } from '@relevo/replicas/partition';
 import { hasClosedFiles, replicasOn } from '../checkers/quiet-checker.ts';
 import { assertInRun } from '../cluster/run.ts';
-import { IDLE_REPLICA_DAMAGE, damageIdleReplica } from '../faults/quiet-injuries.ts';
+import { IDLE_REPLICA_DAMAGE, damageIdleReplica } from '../faults/idle-replica-damage.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import type { Drill, DrillScript } from './drill.ts';
 

@@ -7,7 +7,7 @@ import { replicaDirectoryOf } from '../checkers/replica-checker.ts';
 import { assertInRun } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { hostOf } from '../cluster/simulated-cluster.ts';
-import { damageReplica, isReplicaIntact } from '../faults/injuries.ts';
+import { damageReplica, isReplicaIntact } from '../faults/replica-damage.ts';
 import { COMPACTED_PARTITION, CompactionWorkload } from '../workloads/compacted-keys.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
 

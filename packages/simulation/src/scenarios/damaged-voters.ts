@@ -13,8 +13,8 @@ import type { AppliedEntry, QuorumLeadership } from '@relevo/quorum/quorum-types
 import { RaftDriver } from '@relevo/quorum/raft-driver';
 import { simulate } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
-import { damageVoterDisk } from '../faults/voter-injuries.ts';
-import type { VoterDamage } from '../faults/voter-injuries.ts';
+import { damageVoterDisk } from '../faults/voter-damage.ts';
+import type { VoterDamage } from '../faults/voter-damage.ts';
 import type { Prng } from '../world/prng.ts';
 import type { SimulatedProcess } from '../world/simulated-process.ts';
 import type { World } from '../world/world.ts';

@@ -11,7 +11,7 @@ import type { PartitionImage } from '@relevo/controller/parts/partitions';
 import { assertInRun, failOnAnomalies } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
-import { flipBitInBatch } from '../faults/injuries.ts';
+import { flipBitInBatch } from '../faults/replica-damage.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import { RECORD_MARKER, WrittenTopic } from '../workloads/written-topic.ts';

@@ -20,8 +20,13 @@ import { TargetedFaults } from '../faults/aimed-faults.ts';
 import type { BatchTriggers } from '../faults/aimed-faults.ts';
 import { QUEUE_SETTINGS } from '../workloads/queues/queue-workload.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
-import { bootActor, connectSdk, pause, createWorkloadContext } from '../workloads/stage.ts';
-import type { Actor, WorkloadContext } from '../workloads/stage.ts';
+import {
+  bootActor,
+  connectSdk,
+  pause,
+  createWorkloadContext,
+} from '../workloads/workload-context.ts';
+import type { Actor, WorkloadContext } from '../workloads/workload-context.ts';
 
 /** Each queue reads the topic of the same name. */
 const [WITH_LETTERS, WITHOUT] = ['jobs_kept', 'jobs_skipped'];

@@ -9,7 +9,7 @@ import type { Scenario } from '../cluster/run.ts';
 import { workWithKafka } from '../workloads/queues/kafka-worker.ts';
 import { cancelJobs, checkHandlerStarts, runLongJobs } from '../workloads/queues/long-workers.ts';
 import type { HandlerStart } from '../workloads/queues/long-workers.ts';
-import { JOBS_TOPIC } from '../workloads/queues/queue-stage.ts';
+import { JOBS_TOPIC } from '../workloads/queues/queue-context.ts';
 import { QUEUE_SETTINGS, QueueWorkload } from '../workloads/queues/queue-workload.ts';
 import { workOnRelay } from '../workloads/queues/relay-worker.ts';
 import { connectClient } from '../workloads/workload.ts';

@@ -1,10 +1,10 @@
 /**
  * A writer, a plain reader, a group, a processor and queue workers run through one long fault.
  * Each of them must move, or say truly why not (`../checkers/progress-checker.ts`).
- * Two workers must never run one key at once (`../checkers/key-holders.ts`).
+ * Two workers must never run one key at once (`../checkers/key-exclusion-checker.ts`).
  */
 import { defined } from '@relevo/base/assert';
-import { KeyExclusionChecker } from '../checkers/key-holders.ts';
+import { KeyExclusionChecker } from '../checkers/key-exclusion-checker.ts';
 import { ProgressChecker, RECOVERY_MS } from '../checkers/progress-checker.ts';
 import { failOnAnomalies } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';

@@ -6,7 +6,7 @@ import { SHARE_STATE_TOPIC } from '@relevo/domain/groups-topic';
 import type { Scenario } from '../cluster/run.ts';
 import type { BatchTriggers } from '../faults/aimed-faults.ts';
 import { proxySettings } from '../workloads/kafka/kafka-clients.ts';
-import { DEAD_LETTER_TOPIC, JOBS_TOPIC } from '../workloads/queues/queue-stage.ts';
+import { DEAD_LETTER_TOPIC, JOBS_TOPIC } from '../workloads/queues/queue-context.ts';
 import { QUEUE_SETTINGS, QueueWorkload } from '../workloads/queues/queue-workload.ts';
 import { bootCluster, scenarioInWorld } from './staged.ts';
 

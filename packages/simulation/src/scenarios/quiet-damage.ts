@@ -13,7 +13,7 @@ import { formatPartitionState } from '../checkers/metadata-watcher.ts';
 import { assertInRun } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS, hostOf } from '../cluster/simulated-cluster.ts';
-import { flipBitInBatch } from '../faults/injuries.ts';
+import { flipBitInBatch } from '../faults/replica-damage.ts';
 import { scriptedScenario } from '../workloads/rig.ts';
 import { TOPIC } from '../workloads/workload.ts';
 import { WrittenTopic } from '../workloads/written-topic.ts';

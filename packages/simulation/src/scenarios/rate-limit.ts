@@ -13,8 +13,8 @@ import { TargetedFaults } from '../faults/aimed-faults.ts';
 import { workWithKafka } from '../workloads/queues/kafka-worker.ts';
 import { recordLeader } from '../workloads/queues/leader-recorder.ts';
 import type { LeaderEvent } from '../workloads/queues/queue-history.ts';
-import { JOBS_TOPIC, QUEUE_NAME } from '../workloads/queues/queue-stage.ts';
-import type { QueueActor, QueueContext } from '../workloads/queues/queue-stage.ts';
+import { JOBS_TOPIC, QUEUE_NAME } from '../workloads/queues/queue-context.ts';
+import type { QueueActor, QueueContext } from '../workloads/queues/queue-context.ts';
 import { QUEUE_SETTINGS } from '../workloads/queues/queue-workload.ts';
 import { workOnRelay } from '../workloads/queues/relay-worker.ts';
 import {
@@ -23,7 +23,7 @@ import {
   pause,
   createWorkloadContext,
   untilDone,
-} from '../workloads/stage.ts';
+} from '../workloads/workload-context.ts';
 import { connectClient } from '../workloads/workload.ts';
 import type { Prng } from '../world/prng.ts';
 import { bootCluster, scenarioInWorld } from './staged.ts';

@@ -4,7 +4,7 @@ import { CheckedCluster } from '../cluster/checked-cluster.ts';
 import { simulate } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import type { ClusterOptions } from '../cluster/simulated-cluster.ts';
-import { drawShortSettings } from '../workloads/stage.ts';
+import { drawShortSettings } from '../workloads/workload-context.ts';
 import { Prng } from '../world/prng.ts';
 import { printFields } from '../world/world.ts';
 import type { World } from '../world/world.ts';

@@ -9,12 +9,12 @@ import { failOnAnomalies } from '../cluster/run.ts';
 import type { Scenario } from '../cluster/run.ts';
 import { checkDeliveryFairness } from '../workloads/queues/check-turns.ts';
 import type { WorkerDecision } from '../workloads/queues/queue-history.ts';
-import { JOBS_TOPIC, QUEUE_NAME } from '../workloads/queues/queue-stage.ts';
-import type { QueueActor } from '../workloads/queues/queue-stage.ts';
+import { JOBS_TOPIC, QUEUE_NAME } from '../workloads/queues/queue-context.ts';
+import type { QueueActor } from '../workloads/queues/queue-context.ts';
 import { QUEUE_SETTINGS, QueueWorkload } from '../workloads/queues/queue-workload.ts';
 import { applyDecision, outcomeOfError, receivedJobOf } from '../workloads/queues/sdk-workers.ts';
 import { recordAcknowledgement } from '../workloads/queues/work.ts';
-import { connectSdk, pause } from '../workloads/stage.ts';
+import { connectSdk, pause } from '../workloads/workload-context.ts';
 import { bootCluster, scenarioInWorld } from './staged.ts';
 
 /** A job with this value is postponed until the run ends. */

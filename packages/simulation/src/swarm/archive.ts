@@ -22,7 +22,7 @@ import {
 import type { RestoredCluster } from '../workloads/archive/restored-cluster.ts';
 import { repeatUntilStopped } from '../workloads/rig.ts';
 import type { ClusterFixture } from '../workloads/rig.ts';
-import { drawShortSettings } from '../workloads/stage.ts';
+import { drawShortSettings } from '../workloads/workload-context.ts';
 import type { Prng } from '../world/prng.ts';
 import { HEALTHY_STORE } from '../world/simulated-store.ts';
 import { ADMIN_CALL_OPTIONS } from './steps/operations.ts';

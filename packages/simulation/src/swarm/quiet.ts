@@ -1,7 +1,7 @@
 /** A workload whose replicas are so idle that they close their files, and a fault that damages those closed files. */
 import type { Partition } from '@relevo/replicas/partition';
 import { hasClosedFiles, replicasOn } from '../checkers/quiet-checker.ts';
-import { IDLE_REPLICA_DAMAGE, damageIdleReplica } from '../faults/quiet-injuries.ts';
+import { IDLE_REPLICA_DAMAGE, damageIdleReplica } from '../faults/idle-replica-damage.ts';
 import { repeatUntilStopped } from '../workloads/rig.ts';
 import { WrittenTopic } from '../workloads/written-topic.ts';
 import type { StepAction, SwarmContext } from './steps/step-context.ts';

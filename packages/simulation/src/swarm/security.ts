@@ -7,7 +7,7 @@ import { SecurityOperator } from '../workloads/security/operator.ts';
 import { GUARDED_RESOURCE as topic, STALE_MS } from '../workloads/security/secure-listeners.ts';
 import { PERMISSIONS_BY_ACCESS, runClients } from '../workloads/security/user-clients.ts';
 import type { AccessKind } from '../workloads/security/user-clients.ts';
-import { bootActor, createWorkloadContext } from '../workloads/stage.ts';
+import { bootActor, createWorkloadContext } from '../workloads/workload-context.ts';
 import type { SwarmContext } from './steps/step-context.ts';
 
 const USERS = ['ann', 'bob'];

@@ -10,7 +10,7 @@ import { simulatedDoor } from '../workloads/http/simulated-door.ts';
 import { MQTT_SETTINGS } from '../workloads/mqtt/mqtt-workload.ts';
 import { QUEUE_SETTINGS } from '../workloads/queues/queue-workload.ts';
 import { secureSettings } from '../workloads/security/secure-listeners.ts';
-import { drawShortSettings } from '../workloads/stage.ts';
+import { drawShortSettings } from '../workloads/workload-context.ts';
 import { HEALTHY_STORE, SimulatedStore } from '../world/simulated-store.ts';
 import type { World } from '../world/world.ts';
 import { MIN_RACKS, RACKS, isDecommission, isVoterChange, rackOf } from './swarm-plan.ts';

@@ -20,7 +20,7 @@ import {
 import { startRecordWorkload, topicsOf } from './records.ts';
 import { sitesRun } from './sites/sites-run.ts';
 import { NetworkCuts } from './steps/cuts.ts';
-import { TriggerEvents } from './steps/moments.ts';
+import { TriggerEvents } from './steps/trigger-events.ts';
 import { runSteps } from './steps/run-steps.ts';
 import type { SwarmContext } from './steps/step-context.ts';
 import { SwarmCluster } from './swarm-cluster.ts';

@@ -8,7 +8,7 @@ import { startMqttWorkload } from '../workloads/mqtt/mqtt-workload.ts';
 import { startIntruder } from '../workloads/outsider.ts';
 import { QueueWorkload } from '../workloads/queues/queue-workload.ts';
 import { repeatUntilStopped } from '../workloads/rig.ts';
-import { INPUT_TOPIC } from '../workloads/transactions/stage.ts';
+import { INPUT_TOPIC } from '../workloads/transactions/transaction-context.ts';
 import { TransactionWorkload } from '../workloads/transactions/transaction-workload.ts';
 import { TopicRestoreWorkload } from '../workloads/undo.ts';
 import { startLossyWorkload } from './lossy.ts';

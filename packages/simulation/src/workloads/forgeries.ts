@@ -3,7 +3,7 @@
  * them.
  */
 import type { Method, MethodKind } from '@relevo/base/ports';
-import { rawMethod } from '@relevo/node/security/member-routes';
+import { rawMethod } from '@relevo/node/security/peer-auth-routes';
 import { DeleteTopicRequestCodec, deleteTopicRequest } from '@relevo/rpc/gen/client/admin';
 import {
   AlterPartitionsRequestCodec,

@@ -7,8 +7,8 @@
 import { utf8Encode } from '@relevo/base/bytes';
 import { RpcError } from '@relevo/base/ports';
 import type { Method, MethodKind, Ports, Transport } from '@relevo/base/ports';
-import { authenticatedPath, rawMethod } from '@relevo/node/security/member-routes';
-import { PeerAuth } from '@relevo/node/security/members';
+import { authenticatedPath, rawMethod } from '@relevo/node/security/peer-auth-routes';
+import { PeerAuth } from '@relevo/node/security/peer-auth';
 import { MemberHelloCodec, MemberProofCodec } from '@relevo/rpc/gen/cluster/membership';
 import { addressOf } from '../cluster/simulated-cluster.ts';
 import type { Prng } from '../world/prng.ts';

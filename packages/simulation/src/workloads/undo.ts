@@ -26,7 +26,7 @@ import type { Prng } from '../world/prng.ts';
 import type { ClusterFixture } from './rig.ts';
 import { checkReplicas } from './transactions/check-cluster.ts';
 import { checkLogs } from './transactions/check-logs.ts';
-import { TRANSACTION_TIMEOUT_MS } from './transactions/stage.ts';
+import { TRANSACTION_TIMEOUT_MS } from './transactions/transaction-context.ts';
 
 const NAMES = ['undo-a', 'undo-b'];
 const TOPICS_MAX = 4;

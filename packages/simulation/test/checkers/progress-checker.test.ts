@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { KeyExclusionChecker } from '#compiled/checkers/key-holders';
+import { KeyExclusionChecker } from '#compiled/checkers/key-exclusion-checker';
 import { ProgressChecker } from '#compiled/checkers/progress-checker';
 
 const kindsOf = (anomalies: Iterable<string>) => [...anomalies].map((text) => text.split(':')[0]);

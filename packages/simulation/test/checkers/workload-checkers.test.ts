@@ -12,7 +12,7 @@ import { mqttAnomalies, outstandingDeliveries } from '#compiled/workloads/mqtt/c
 import { MqttDevice } from '#compiled/workloads/mqtt/mqtt-device';
 import { startIntruder } from '#compiled/workloads/outsider';
 import { scriptedScenario } from '#compiled/workloads/rig';
-import { createWorkloadContext } from '#compiled/workloads/stage';
+import { createWorkloadContext } from '#compiled/workloads/workload-context';
 import { World } from '@relevo/simulation/world';
 import { formatReceiptToken, parseReceiptToken } from '@relevo/record/receipt-token';
 

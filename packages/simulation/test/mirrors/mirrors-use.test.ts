@@ -1,5 +1,5 @@
 /** What the users of a mirror see. */
-import { MirroredAppend } from '@relevo/mirrors/mirrored-run';
+import { MirroredAppend } from '@relevo/mirrors/mirrored-append';
 import { CLUSTER } from '@relevo/services/core/caller';
 import { expect, test } from 'vitest';
 import { numbers } from '../stages/archive-stage.ts';

@@ -10,7 +10,7 @@ import type { StoreHost } from '../queries.ts';
 import type { GlobalStore } from '../state/global-store.ts';
 import type { LocalStore } from '../state/local-store.ts';
 import { MemoryStorage } from '../state/memory-storage.ts';
-import { peersDelayMs, idleInputs } from '../task/quiet.ts';
+import { peersDelayMs, idleInputs } from '../task/idle-inputs.ts';
 import { DEFAULT_TOPIC_LIMITS } from '../task/task-state.ts';
 import type { TaskHost, TopicLimits } from '../task/task-state.ts';
 import { Task } from '../task/task.ts';

@@ -9,7 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { NO_TIME } from '../operators/operator.ts';
 import { RepartitionInput } from '../task/repartition-input.ts';
 import type { Task } from '../task/task.ts';
-import type { MaintenanceDeps } from './upkeep.ts';
+import type { MaintenanceDeps } from './maintenance.ts';
 
 const POLL_MS = 20;
 

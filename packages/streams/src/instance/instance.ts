@@ -37,10 +37,10 @@ import { drainRepartitionTopics } from './drain.ts';
 import { GlobalTableReader } from './global-reader.ts';
 import { StoreRestorer } from './restorer.ts';
 import { revisionOf } from './revisions.ts';
-import { StallWatch } from './standstill.ts';
-import { NewerVersionWatch } from './supersession.ts';
-import { purgeRepartitionTopics, watchIdlePartitions } from './upkeep.ts';
-import type { MaintenanceDeps } from './upkeep.ts';
+import { StallWatch } from './stall-watch.ts';
+import { NewerVersionWatch } from './newer-version-watch.ts';
+import { purgeRepartitionTopics, watchIdlePartitions } from './maintenance.ts';
+import type { MaintenanceDeps } from './maintenance.ts';
 
 /** How long tasks run before they yield the event loop to heartbeats and commits. */
 const TURN_MS = 10;

@@ -10,7 +10,7 @@ import { NO_TIME, resultEvent } from '../operators/operator.ts';
 import type { Event } from '../operators/operator.ts';
 import type { RepartitionTopic } from '../topology/graph.ts';
 import type { TopologyPlan } from '../topology/plan.ts';
-import { watermarkResendIntervalMs } from './announcer.ts';
+import { watermarkResendIntervalMs } from './watermark-announcer.ts';
 import type { TaskInput, RecordSource } from './input.ts';
 import { decodeValue, foreignRecordError } from './repartition-format.ts';
 import {
@@ -19,8 +19,8 @@ import {
   encodeUpstreamProgress,
 } from './repartition-metadata.ts';
 import type { StepNode } from './step-node.ts';
-import { UpstreamQueues } from './writer-queues.ts';
-import type { QueuedEvent, UpstreamTask } from './writer-queues.ts';
+import { UpstreamQueues } from './upstream-queues.ts';
+import type { QueuedEvent, UpstreamTask } from './upstream-queues.ts';
 
 const RENEWALS_PER_LEASE = 3;
 /** `peek` returns after reading this many records without finding an event, so that other tasks can run. */

@@ -1,7 +1,7 @@
 /** What a task commits with its offset in a repartition topic. */
 import { NO_TIME } from '../operators/operator.ts';
 import { parseOffsetMetadata } from './partition-clock.ts';
-import { UpstreamTask } from './writer-queues.ts';
+import { UpstreamTask } from './upstream-queues.ts';
 
 /** The committed metadata. Each array or string has one element for each task that writes the topic. */
 interface Stored {

@@ -13,7 +13,7 @@ import { Store } from '../state/store.ts';
 import { parentsOf } from '../topology/graph.ts';
 import type { Step } from '../topology/graph.ts';
 import type { TopologyPlan, SubTopology } from '../topology/plan.ts';
-import { WatermarkAnnouncer } from './announcer.ts';
+import { WatermarkAnnouncer } from './watermark-announcer.ts';
 import { HOLD_BACK_MAX_MS } from './input.ts';
 import type { TaskInput, RecordSource } from './input.ts';
 import { RepartitionInput } from './repartition-input.ts';

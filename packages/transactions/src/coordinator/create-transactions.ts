@@ -1,6 +1,6 @@
 import { brokerId } from '@relevo/base/ids';
 import type { Uuid } from '@relevo/base/ids';
-import { rateLimitedLogger } from '@relevo/base/limited-logger';
+import { rateLimitedLogger } from '@relevo/base/rate-limited-logger';
 import { TRANSACTIONS_LEVEL } from '@relevo/controller/cluster/features';
 import type { ClusterImage } from '@relevo/controller/image';
 import { topicLabelOf } from '@relevo/controller/metadata/topic-image';
@@ -21,7 +21,7 @@ import { MarkerWriter } from './marker-writer.ts';
 import type { MarkerWriterDeps } from './marker-writer.ts';
 import type { TransactionCoordinators } from './transaction-coordinators.ts';
 import { TransactionMonitor } from './transaction-monitor.ts';
-import { UncleanElectionTracker } from './unclean-elections.ts';
+import { UncleanElectionTracker } from './unclean-election-tracker.ts';
 
 /** The estimated memory of each partition in an `addPartitions` call that waits for its answer. */
 const PARTITION_BYTES = 100;

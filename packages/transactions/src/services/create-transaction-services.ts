@@ -1,12 +1,12 @@
 import type { NodeConfig } from '@relevo/node/config/node-config';
-import type { ProduceRequestHandler } from '@relevo/services/core/produces';
-import { ProducerStateAdmin } from './partition-producers.ts';
-import type { ProducerStateAdminDeps } from './partition-producers.ts';
+import type { ProduceRequestHandler } from '@relevo/services/core/produce-request-handler';
+import { ProducerStateAdmin } from './producer-state-admin.ts';
+import type { ProducerStateAdminDeps } from './producer-state-admin.ts';
 import { TransactionAdmin } from './transaction-admin.ts';
 import { TransactionalAppends } from './transactional-appends.ts';
 import type { TransactionalAppendsDeps } from './transactional-appends.ts';
-import { TransactionService } from './transactions.ts';
-import type { TransactionServiceDeps } from './transactions.ts';
+import { TransactionService } from './transaction-service.ts';
+import type { TransactionServiceDeps } from './transaction-service.ts';
 
 /** The transaction services that the handlers of all client protocols call. */
 export interface TransactionServices {

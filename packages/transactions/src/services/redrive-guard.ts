@@ -2,7 +2,7 @@ import { ApiError } from '@relevo/base/errors';
 import { MARKS_SEPARATOR } from '@relevo/client-core/work/redrive-position';
 import type { CommitInTransaction } from '@relevo/coordination/groups/group-calls';
 import { NO_MEMBER } from '@relevo/groups/group-service';
-import type { GroupCoordinators } from '@relevo/node/coordinators/groups';
+import type { GroupCoordinators } from '@relevo/node/coordinators/group-coordinators';
 
 /**
  * Checks the offset commit of a client that sends dead letters back to their queue (a redrive), and

@@ -23,8 +23,8 @@ import type {
   Verification,
   VerificationGuard,
 } from '@relevo/replicas/partition-io';
-import type { ProduceRequest } from '@relevo/services/core/produces';
-import type { TransactionalWrite, TransactionService } from './transactions.ts';
+import type { ProduceRequest } from '@relevo/services/core/produce-request-handler';
+import type { TransactionalWrite, TransactionService } from './transaction-service.ts';
 
 /** How long calls to the transaction coordinator are retried before the producer gets a retriable error. */
 const RETRY_MS = 2_000;

@@ -1,6 +1,6 @@
 /** A chunk of a text file, in which a parser can find newlines and delimiters without decoding it first. */
 import { Buffer, isAscii } from 'node:buffer';
-import { encodingFromBom } from '@relevo/base/saved-text';
+import { encodingFromBom } from '@relevo/base/text-files';
 import { textOf } from '../../values.ts';
 
 export class FileChunk {

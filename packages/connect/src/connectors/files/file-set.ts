@@ -8,7 +8,7 @@ import { dirname } from 'node:path';
 import { defined } from '@relevo/base/assert';
 import type { ConnectorContext, SourceBatch } from '../../connector.ts';
 import { FatalError } from '../../errors.ts';
-import { OpenFileCache } from './candidates.ts';
+import { OpenFileCache } from './open-file-cache.ts';
 import { openFileContent } from './content.ts';
 import type { FileContent } from './content.ts';
 import { KnownFiles, bySequence } from './known-files.ts';

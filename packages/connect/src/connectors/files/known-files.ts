@@ -12,7 +12,7 @@ import { isInPlace } from './rotation.ts';
 import type { TrackedFile } from './rotation.ts';
 import type { FileSourceSettings } from './settings.ts';
 import { FileTail } from './tail.ts';
-import { OpenWriterDetector } from './writers.ts';
+import { OpenWriterDetector } from './open-writers.ts';
 
 /** How long a missing file's position is kept. The file may come back, as when a disk is mounted late. */
 const FORGET_MS = 3_600_000;

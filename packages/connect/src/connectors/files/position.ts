@@ -1,6 +1,6 @@
 /** The read position that the file source commits for each file. Older releases did not store the optional fields. */
 import type { Checksum, ContentMark } from './content.ts';
-import type { ParserState } from './entries.ts';
+import type { ParserState } from './entry-parser.ts';
 
 export interface FilePosition {
   /** The file's path before any rotation. The files with the same `path` make up a log. */

@@ -6,8 +6,8 @@ import { FileChunk, detectEncoding } from './chunk.ts';
 import { FINGERPRINT_BYTES, fingerprintOf } from './content.ts';
 import type { FileContent, FileState } from './content.ts';
 import { guessDelimiter, parseCsvRow } from './csv.ts';
-import { EntryParser, isWholeJson } from './entries.ts';
-import type { FlushMode } from './entries.ts';
+import { EntryParser, isWholeJson } from './entry-parser.ts';
+import type { FlushMode } from './entry-parser.ts';
 import type { ReadCursor, FilePosition } from './position.ts';
 import type { FileSourceSettings } from './settings.ts';
 

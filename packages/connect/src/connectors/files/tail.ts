@@ -3,12 +3,12 @@ import { defined } from '@relevo/base/assert';
 import type { ClientLogger } from '@relevo/client';
 import type { SourceRecord } from '../../connector.ts';
 import type { FileContent, FileState, ContentMark } from './content.ts';
-import type { FlushMode } from './entries.ts';
+import type { FlushMode } from './entry-parser.ts';
 import { readOffsetOf } from './position.ts';
 import type { FilePosition } from './position.ts';
 import { carryOverSplitLine, readChunk } from './read-chunk.ts';
 import type { FileSourceSettings } from './settings.ts';
-import type { OpenWriterDetector } from './writers.ts';
+import type { OpenWriterDetector } from './open-writers.ts';
 
 const CHUNK_BYTES = 120 * 1024;
 /**

@@ -18,7 +18,7 @@ import { WalChangeReader } from './change-reader.ts';
 import { copyTable, estimateRows, lockTableForCopy } from './copy.ts';
 import { tableTopicName } from './envelope.ts';
 import { keyNormalizersOf } from './equal-keys.ts';
-import { DdlMonitor } from './inspector.ts';
+import { DdlMonitor } from './ddl-monitor.ts';
 import { decodeMessage, lsnText, parseLsn, standbyStatusUpdate } from './pgoutput.ts';
 import { WAL_POSITION_KEY, NO_LSN } from './positions.ts';
 import type { PostgresPosition, PositionTracker } from './positions.ts';

@@ -15,7 +15,7 @@ import { BATCH_RECORDS } from './copy.ts';
 import { DeferredRows } from './deferred-rows.ts';
 import type { ChangeFormatter, TableLayout } from './envelope.ts';
 import { keyNormalizersOf } from './equal-keys.ts';
-import type { DdlMonitor } from './inspector.ts';
+import type { DdlMonitor } from './ddl-monitor.ts';
 import { fillToastValues } from './large-values.ts';
 import { outboxMessage } from './outbox.ts';
 import { parseLsn } from './pgoutput.ts';

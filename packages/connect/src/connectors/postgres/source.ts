@@ -22,7 +22,7 @@ import { COMPARE_TIMEOUTS, compareTable } from './compare.ts';
 import { copyTable, estimateRows } from './copy.ts';
 import { envelopeFormat, tableTopicName } from './envelope.ts';
 import { keyNormalizersOf, usesOnePartition } from './equal-keys.ts';
-import { DdlMonitor } from './inspector.ts';
+import { DdlMonitor } from './ddl-monitor.ts';
 import { outboxFormat, requireOutbox } from './outbox.ts';
 import { WAL_POSITION_KEY, PositionTracker } from './positions.ts';
 import type { PostgresPosition } from './positions.ts';

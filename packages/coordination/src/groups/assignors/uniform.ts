@@ -7,7 +7,7 @@ import type { Partitions } from '../partitions.ts';
 import { addPartition } from '../partitions.ts';
 import type { CatalogTopic } from '../topic-catalog.ts';
 import type { AssignorInput, AssignorMember } from './assignor.ts';
-import { balanceShares } from './level-out.ts';
+import { balanceShares } from './balance-shares.ts';
 import type { Place } from './share.ts';
 import { MemberShare } from './share.ts';
 

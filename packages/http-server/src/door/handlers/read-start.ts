@@ -1,9 +1,9 @@
 /** Applies the parameter `from` of a read, a search or an event stream, and warns of likely slips. */
 import { timeFormatHint } from '@relevo/http-api/time';
 import type { OffsetRange } from '@relevo/node/peers/calls/search';
-import type { ReadIsolation } from '@relevo/services/core/fetches';
-import type { Topic } from '@relevo/services/core/topics';
-import type { PageStart } from '../../stateless/pages.ts';
+import type { ReadIsolation } from '@relevo/services/core/fetch-request-handler';
+import type { Topic } from '@relevo/services/core/topic-metadata-service';
+import type { PageStart } from '../../stateless/record-pager.ts';
 import type { HttpCall, HttpDoorDeps } from '../call.ts';
 import { parseLastCount, parseStart } from '../tokens.ts';
 

@@ -7,8 +7,8 @@ import {
 } from '@relevo/domain/schema-contexts';
 import type { Output } from '@relevo/http-api/api';
 import type { SCHEMA_ROUTES } from '@relevo/http-api/routes/schemas';
-import { schemaValidationRules } from '@relevo/services/schemas/payload-checks';
-import type { SubjectSummary } from '@relevo/services/schemas/schemas';
+import { schemaValidationRules } from '@relevo/services/schemas/schema-validator';
+import type { SubjectSummary } from '@relevo/services/schemas/schema-service';
 import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
 
 export const schemaHandlers = ({

@@ -6,7 +6,7 @@ import type { Output } from '@relevo/http-api/api';
 import type { SECURITY_ROUTES } from '@relevo/http-api/routes/security';
 import { saslMechanismsOf, listenerSecurityOf } from '@relevo/node/config/listener-security';
 import { userOf } from '@relevo/services/core/caller';
-import type { UnauthenticatedClient } from '@relevo/services/security/logins';
+import type { UnauthenticatedClient } from '@relevo/services/security/authenticator';
 import {
   aclRecord,
   checkAclCanMatch,

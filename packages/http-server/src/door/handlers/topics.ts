@@ -8,9 +8,13 @@ import { replicationFactorOfTopic } from '@relevo/controller/topics/topic-comman
 import type { Output } from '@relevo/http-api/api';
 import type { TOPIC_ROUTES, TopicTotals } from '@relevo/http-api/routes/topics';
 import { topicSettingText } from '@relevo/controller/settings/topic-config';
-import { MetadataResponseCache } from '@relevo/services/core/shared-answers';
-import type { DescribedMetadata, Topic, TopicPartition } from '@relevo/services/core/topics';
-import type { LogStatsLookup } from '../../inspection/overview.ts';
+import { MetadataResponseCache } from '@relevo/services/core/metadata-response-cache';
+import type {
+  DescribedMetadata,
+  Topic,
+  TopicPartition,
+} from '@relevo/services/core/topic-metadata-service';
+import type { LogStatsLookup } from '../../inspection/cluster-overview.ts';
 import { settingsIn, warningsField } from '../call.ts';
 import type { RouteHandlers, HttpDoorDeps } from '../call.ts';
 

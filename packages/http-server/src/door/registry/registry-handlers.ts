@@ -10,7 +10,7 @@ import {
   unqualifiedSubject,
 } from '@relevo/domain/schema-contexts';
 import type { Caller } from '@relevo/services/core/caller';
-import type { VersionedSchema } from '@relevo/services/schemas/schemas';
+import type { VersionedSchema } from '@relevo/services/schemas/schema-service';
 import { z } from 'zod';
 import type { HttpDoorDeps } from '../call.ts';
 import { parseConfigBody, parseModeBody, parseSchemaBody } from './registry-inputs.ts';

@@ -8,7 +8,7 @@ import {
   qualifiedSubject,
   withoutDefaultContext,
 } from '@relevo/domain/schema-contexts';
-import type { NewSchema } from '@relevo/services/schemas/candidate';
+import type { NewSchema } from '@relevo/services/schemas/submitted-schema';
 import type { SubjectSettingsUpdate } from '@relevo/services/schemas/schema-changes';
 import type { FastifyRequest } from 'fastify';
 import { z } from 'zod';

@@ -9,7 +9,7 @@ import { withRetries } from '@relevo/services/core/failover-retries';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import type { HttpDoorDeps } from '../call.ts';
 import { HttpError, toProblemDetails } from '../problems.ts';
-import type { RequestPipeline } from '../requests.ts';
+import type { RequestPipeline } from '../request-pipeline.ts';
 import { registryHandlers } from './registry-handlers.ts';
 import { parseRegistryInput } from './registry-inputs.ts';
 

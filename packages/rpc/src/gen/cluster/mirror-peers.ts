@@ -1062,7 +1062,7 @@ export interface MirrorPeersService {
   /** Answers when this cluster has every schema that the source had before the call. */
   readonly copySchemas: Method<MirrorName, MirrorName, 'unary'>;
   /**
-   * These two go to the coordinators of groups. packages/mirrors/src/group-offsets.ts explains them.
+   * These two go to the coordinators of groups. packages/mirrors/src/group-offset-sync.ts explains them.
    */
   readonly beginOffsetRound: Method<OffsetRound, MirrorName, 'unary'>;
   readonly copyOffsets: Method<OffsetCopies, OffsetCopyOutcome, 'unary'>;

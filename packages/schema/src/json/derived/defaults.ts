@@ -1,7 +1,7 @@
 /** Detects computed defaults, such as `() => Date.now()`, by calling them. Schema libraries do not mark them. */
 import type { JsonObject } from '../../exact-json.ts';
 import { asJson, attempt } from '../parts/part.ts';
-import { isDeepEqual } from '../same.ts';
+import { isDeepEqual } from '../deep-equal.ts';
 import { addNote } from './notes.ts';
 
 const PRESENT_MS = 5_000;

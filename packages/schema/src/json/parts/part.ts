@@ -7,7 +7,7 @@ import { setOwn } from '../../exact-json.ts';
 import { PayloadError } from '../../schema.ts';
 import { pathText } from '../node.ts';
 import { isJsonValue, isRecord } from '../payload.ts';
-import { isDeepEqual } from '../same.ts';
+import { isDeepEqual } from '../deep-equal.ts';
 
 export type Step = string | number;
 export type Path = readonly Step[];

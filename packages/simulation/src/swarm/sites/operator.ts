@@ -10,7 +10,7 @@ import { assertInRun, failOnAnomalies } from '../../cluster/run.ts';
 import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import { withRetries } from '../../workloads/archive/check-restored.ts';
 import { KAFKA_PORT } from '../../workloads/kafka/kafka-clients.ts';
-import { bootActor, createWorkloadContext } from '../../workloads/stage.ts';
+import { bootActor, createWorkloadContext } from '../../workloads/workload-context.ts';
 import type { World } from '../../world/world.ts';
 import type { FailoverRound, SiteLoss, SitesPlan } from '../swarm-plan.ts';
 import { runApplications } from './applications.ts';

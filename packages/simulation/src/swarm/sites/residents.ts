@@ -3,8 +3,8 @@
  * standby and takes over again. They replace a producer or consumer only after a fatal error.
  */
 import { RelevoError } from '@relevo/client';
-import { connectSdk, pause } from '../../workloads/stage.ts';
-import type { Actor } from '../../workloads/stage.ts';
+import { connectSdk, pause } from '../../workloads/workload-context.ts';
+import type { Actor } from '../../workloads/workload-context.ts';
 import { countRelevoError, runPipeline, restartOnError } from './applications.ts';
 import type { App, SiteContext } from './applications.ts';
 import { LEDGER_TOPIC } from './site-model.ts';

@@ -1,5 +1,5 @@
 /** Injects the faults that are planned for each phase of a switchover or failover between two clusters. */
-import type { TriggerEvents } from '../steps/moments.ts';
+import type { TriggerEvents } from '../steps/trigger-events.ts';
 import { runStep } from '../steps/run-steps.ts';
 import type { SwarmContext } from '../steps/step-context.ts';
 import type { FailoverRound, RoundPhase, SwarmStep } from '../swarm-plan.ts';

@@ -7,7 +7,7 @@ import { connectClient } from '../../workloads/workload.ts';
 import type { World, WorldOptions } from '../../world/world.ts';
 import { topicsOf } from '../records.ts';
 import { NetworkCuts } from '../steps/cuts.ts';
-import { TriggerEvents } from '../steps/moments.ts';
+import { TriggerEvents } from '../steps/trigger-events.ts';
 import { SwarmCluster } from '../swarm-cluster.ts';
 import type { SitesPlan, SwarmPlan } from '../swarm-plan.ts';
 import { WORKLOAD_STARTERS } from '../workloads.ts';

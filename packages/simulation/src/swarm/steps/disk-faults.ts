@@ -2,8 +2,8 @@
 import { partitionName } from '@relevo/base/ids';
 import { replicaDirectoryOf, segmentBatches } from '../../checkers/replica-checker.ts';
 import { beginDescriptorShortage } from '../../faults/descriptors.ts';
-import { drawFsyncFault, damageFile, loseDirectory } from '../../faults/file-injuries.ts';
-import type { FileDamage } from '../../faults/file-injuries.ts';
+import { drawFsyncFault, damageFile, loseDirectory } from '../../faults/file-damage.ts';
+import type { FileDamage } from '../../faults/file-damage.ts';
 import type { SimulatedDisk } from '../../world/simulated-disk.ts';
 import { damageQuietReplica } from '../quiet.ts';
 import type { DiskFault } from '../swarm-plan.ts';

@@ -1,5 +1,5 @@
 /** The network faults of randomized runs: blocked links, delays and broken connections. */
-import { authenticatedPath } from '@relevo/node/security/member-routes';
+import { authenticatedPath } from '@relevo/node/security/peer-auth-routes';
 import { ControllerService } from '@relevo/rpc/gen/cluster/controller';
 import type { LinkProfile } from '../../world/simulated-connection.ts';
 import type { NetworkFault } from '../swarm-plan.ts';

@@ -6,7 +6,7 @@ import type { SwarmStep, StepKind } from '../swarm-plan.ts';
 import { BALANCER_ACTIONS, finishAndDisableBalancer } from './balancing.ts';
 import { watchDecommissions } from './dead-brokers.ts';
 import { DISK_ACTIONS } from './disk-faults.ts';
-import type { TriggerEvents } from './moments.ts';
+import type { TriggerEvents } from './trigger-events.ts';
 import { MOVE_ACTIONS, keepRemovingThrottles } from './moves.ts';
 import { NETWORK_ACTIONS } from './network-faults.ts';
 import { OPERATION_ACTIONS } from './operations.ts';

@@ -1,6 +1,6 @@
 /** Looks at the disks of the running replicas for a record, so that a follower's early deletion is seen too. */
 import { LOG_SUFFIX } from '@relevo/log/files/file-names';
-import type { Presence } from '../../checkers/lifetimes.ts';
+import type { Presence } from '../../checkers/expiry-checker.ts';
 import { replicaDirectoryOf, segmentBatches } from '../../checkers/replica-checker.ts';
 import type { ReplicaOnDisk } from '../../checkers/replica-checker.ts';
 import type { CheckedCluster } from '../../cluster/checked-cluster.ts';

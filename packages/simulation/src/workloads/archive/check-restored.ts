@@ -15,7 +15,12 @@ import { LIVENESS_TIMEOUT_MS } from '../../cluster/simulated-cluster.ts';
 import type { World } from '../../world/world.ts';
 import { readUntil } from '../rig.ts';
 import type { ClusterFixture } from '../rig.ts';
-import { COMPACTED_INPUT_TOPIC, GROUP, INPUT_TOPIC, OUTPUT_TOPIC } from '../transactions/stage.ts';
+import {
+  COMPACTED_INPUT_TOPIC,
+  GROUP,
+  INPUT_TOPIC,
+  OUTPUT_TOPIC,
+} from '../transactions/transaction-context.ts';
 
 const RETRY_MS = 100;
 

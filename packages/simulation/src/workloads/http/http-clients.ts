@@ -2,11 +2,11 @@
 import { ERRORS } from '@relevo/base/errors';
 import type { ErrorCode } from '@relevo/base/errors';
 import type { TakenRanges } from '@relevo/node/peers/calls/stateless';
-import { JOBS_TOPIC, QUEUE_NAME, jobName } from '../queues/queue-stage.ts';
-import type { QueueActor } from '../queues/queue-stage.ts';
+import { JOBS_TOPIC, QUEUE_NAME, jobName } from '../queues/queue-context.ts';
+import type { QueueActor } from '../queues/queue-context.ts';
 import { outcomeOf, workOnJob } from '../queues/work.ts';
-import { pause } from '../stage.ts';
-import type { Actor } from '../stage.ts';
+import { pause } from '../workload-context.ts';
+import type { Actor } from '../workload-context.ts';
 import type { KeyedRequest, LeasedRead } from './http-history.ts';
 import { sendHttpRequest } from './simulated-door.ts';
 

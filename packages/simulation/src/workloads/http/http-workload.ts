@@ -5,7 +5,7 @@ import { committedRecords } from '../../checkers/logged.ts';
 import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
 import { failOnAnomalies } from '../../cluster/run.ts';
 import type { ClusterFixture } from '../rig.ts';
-import { bootActor, createWorkloadContext, untilDone } from '../stage.ts';
+import { bootActor, createWorkloadContext, untilDone } from '../workload-context.ts';
 import { checkIdempotencyKeys, checkLeasedReads, uncommittedRecords } from './check-http.ts';
 import { sendWithIdempotencyKeys, consumeOverHttp } from './http-clients.ts';
 import type { Reading } from './http-clients.ts';

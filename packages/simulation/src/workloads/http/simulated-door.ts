@@ -9,8 +9,8 @@ import type { ErrorCode } from '@relevo/base/errors';
 import { route } from '@relevo/base/ports';
 import type { Codec, Method } from '@relevo/base/ports';
 import type { StatelessServices } from '@relevo/http-server/stateless/create-stateless';
-import type { GroupTakeRequest } from '@relevo/http-server/stateless/group-takes';
-import type { JobLock, JobTakeRequest } from '@relevo/http-server/stateless/job-takes';
+import type { GroupTakeRequest } from '@relevo/http-server/stateless/http-group-consumer';
+import type { JobLock, JobTakeRequest } from '@relevo/http-server/stateless/http-queue-worker';
 import type { NodeComponent } from '@relevo/node/component';
 import type { TakenRanges } from '@relevo/node/peers/calls/stateless';
 import type { BrokerParts } from '@relevo/server/node-types';
@@ -18,7 +18,7 @@ import type { Caller } from '@relevo/services/core/caller';
 import type { WorkerDecision } from '../queues/queue-history.ts';
 import { textOf } from '../queues/queue-logs.ts';
 import { actionOf } from '../queues/relay-worker.ts';
-import type { Actor } from '../stage.ts';
+import type { Actor } from '../workload-context.ts';
 import type { PlacedRecord } from './http-history.ts';
 
 /** The input and output of each operation. */

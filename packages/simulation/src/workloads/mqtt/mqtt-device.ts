@@ -1,7 +1,7 @@
 /** The client's side of an MQTT session (MQTT 5, sections 4.1 to 4.6). It reuses packet ids as early as possible. */
 import type { IConnackPacket, IConnectPacket, IPublishPacket, Packet, QoS } from 'mqtt-packet';
-import { pause } from '../stage.ts';
-import type { Actor } from '../stage.ts';
+import { pause } from '../workload-context.ts';
+import type { Actor } from '../workload-context.ts';
 import { splitOrigin, withOrigin } from './mqtt-history.ts';
 import type {
   Message,

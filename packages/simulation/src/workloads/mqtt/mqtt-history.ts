@@ -1,6 +1,6 @@
 /** The messages that MQTT devices sent and received. Times are simulated milliseconds; Infinity means "not yet". */
 import type { QoS } from 'mqtt-packet';
-import type { WorkloadContext } from '../stage.ts';
+import type { WorkloadContext } from '../workload-context.ts';
 
 export interface Message {
   readonly name: string;

@@ -3,8 +3,8 @@ import { Buffer } from 'node:buffer';
 import type { Socket, SocketEvents } from '@relevo/base/ports';
 import { generate, parser } from 'mqtt-packet';
 import type { IConnectPacket, Packet } from 'mqtt-packet';
-import { pause } from '../stage.ts';
-import type { Actor } from '../stage.ts';
+import { pause } from '../workload-context.ts';
+import type { Actor } from '../workload-context.ts';
 
 const KEEP_ALIVE_SECONDS = 1;
 const PING_MS = 700;

@@ -5,7 +5,7 @@ import { LIVENESS_TIMEOUT_MS, hostOf } from '../../cluster/simulated-cluster.ts'
 import type { World } from '../../world/world.ts';
 import { repeatUntilStopped } from '../rig.ts';
 import type { ClusterFixture } from '../rig.ts';
-import { bootActor, createWorkloadContext, untilDone } from '../stage.ts';
+import { bootActor, createWorkloadContext, untilDone } from '../workload-context.ts';
 import {
   mqttAnomalies,
   isAcknowledged,

@@ -4,8 +4,8 @@
  * done: the faults are over, and all its requests are answered.
  */
 import type { QoS } from 'mqtt-packet';
-import { pause } from '../stage.ts';
-import type { Actor } from '../stage.ts';
+import { pause } from '../workload-context.ts';
+import type { Actor } from '../workload-context.ts';
 import { MqttDevice } from './mqtt-device.ts';
 import type { MqttContext } from './mqtt-history.ts';
 

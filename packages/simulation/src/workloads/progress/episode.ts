@@ -1,5 +1,5 @@
 /** What the faults of the scenario `progress` work with. */
-import type { KeyExclusionChecker } from '../../checkers/key-holders.ts';
+import type { KeyExclusionChecker } from '../../checkers/key-exclusion-checker.ts';
 import type { ApplicationPartition, ProgressChecker } from '../../checkers/progress-checker.ts';
 import type { Prng } from '../../world/prng.ts';
 import type { ClusterFixture } from '../rig.ts';

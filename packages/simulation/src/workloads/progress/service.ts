@@ -3,7 +3,7 @@ import { defined } from '@relevo/base/assert';
 import type { Timers } from '@relevo/base/ports';
 import { sleep } from '@relevo/base/sleep';
 import { Relevo } from '@relevo/client';
-import type { KeyExclusionChecker } from '../../checkers/key-holders.ts';
+import type { KeyExclusionChecker } from '../../checkers/key-exclusion-checker.ts';
 import type { ProgressChecker } from '../../checkers/progress-checker.ts';
 import type { Prng } from '../../world/prng.ts';
 import { simulatedCodecs } from '../../world/simulated-codecs.ts';

@@ -1,7 +1,7 @@
 /** Sends jobs until the faults are over: plain ones, delayed ones, and some in transactions that commit or abort. */
 import { RelevoError } from '@relevo/client';
-import { connectSdk, pause } from '../stage.ts';
-import type { QueueActor } from './queue-stage.ts';
+import { connectSdk, pause } from '../workload-context.ts';
+import type { QueueActor } from './queue-context.ts';
 import { POISON_PREFIX } from './work.ts';
 
 const KEYS = 8;

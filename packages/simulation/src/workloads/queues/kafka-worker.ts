@@ -17,11 +17,11 @@ import { batchesOf } from '@relevo/record/validate';
 import { findCoordinator } from '../kafka/find-coordinator.ts';
 import type { KafkaClient, VersionLimits } from '../kafka/kafka-client.ts';
 import { KafkaDisconnected } from '../kafka/kafka-link.ts';
-import { connectKafka } from '../stage.ts';
+import { connectKafka } from '../workload-context.ts';
 import type { AcknowledgementAction, AcknowledgementOutcome } from './queue-history.ts';
 import { textOf } from './queue-logs.ts';
-import { JOBS_TOPIC, QUEUE_NAME, jobName, offsetsIn } from './queue-stage.ts';
-import type { QueueActor } from './queue-stage.ts';
+import { JOBS_TOPIC, QUEUE_NAME, jobName, offsetsIn } from './queue-context.ts';
+import type { QueueActor } from './queue-context.ts';
 import { outcomeOf, workOnJob } from './work.ts';
 
 const METADATA_WITH_TOPIC_IDS = [3, [10, Infinity]] as const;

@@ -9,8 +9,8 @@ import { topicAt } from '@relevo/queues/shares/partition-leaders';
 import type { PartitionAddress } from '@relevo/replicas/partition-io';
 import type { BrokerParts } from '@relevo/server/node-types';
 import type { Acknowledgement, WorkerDecision, LeaderEvent } from './queue-history.ts';
-import { QUEUE_NAME, jobName, offsetsIn } from './queue-stage.ts';
-import type { QueueContext } from './queue-stage.ts';
+import { QUEUE_NAME, jobName, offsetsIn } from './queue-context.ts';
+import type { QueueContext } from './queue-context.ts';
 import { outcomeOf } from './work.ts';
 
 export function recordLeader(

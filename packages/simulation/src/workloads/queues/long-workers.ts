@@ -1,11 +1,11 @@
 /** Clients for the scenario `long-jobs`: workers whose jobs outlast leaders, and a user who cancels jobs. */
 import { RelevoError } from '@relevo/client';
 import type { Job } from '@relevo/client';
-import { connectSdk, pause } from '../stage.ts';
+import { connectSdk, pause } from '../workload-context.ts';
 import { describeJobEvent } from './queue-history.ts';
 import type { Cancellation, WorkerDecision, QueueEvidence } from './queue-history.ts';
-import { JOBS_TOPIC, QUEUE_NAME, jobName, parseJobName } from './queue-stage.ts';
-import type { QueueActor } from './queue-stage.ts';
+import { JOBS_TOPIC, QUEUE_NAME, jobName, parseJobName } from './queue-context.ts';
+import type { QueueActor } from './queue-context.ts';
 import { applyDecision, outcomeOfError, receivedJobOf } from './sdk-workers.ts';
 import { drawDecision, recordAcknowledgement } from './work.ts';
 

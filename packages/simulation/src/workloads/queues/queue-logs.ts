@@ -15,7 +15,7 @@ import type { RecordView } from '@relevo/record/records';
 import { WALL_EPOCH_MS } from '../../world/simulated-process.ts';
 import type { AppendedBatches } from '../../checkers/log-recorder.ts';
 import type { DeadLetter, LoggedJob, QueueLogs, StoredShareState } from './queue-history.ts';
-import { DEAD_LETTER_TOPIC, JOBS_TOPIC } from './queue-stage.ts';
+import { DEAD_LETTER_TOPIC, JOBS_TOPIC } from './queue-context.ts';
 
 /** Extracts jobs, dead letters and coordinator states from the logs. `topics` maps topic ids to names. */
 export function readQueueLogs(

@@ -8,7 +8,12 @@ import { failOnAnomalies } from '../../cluster/run.ts';
 import { TargetedFaults } from '../../faults/aimed-faults.ts';
 import type { Prng } from '../../world/prng.ts';
 import type { World } from '../../world/world.ts';
-import { SESSION_TIMEOUT_MS, bootActor, createWorkloadContext, untilDone } from '../stage.ts';
+import {
+  SESSION_TIMEOUT_MS,
+  bootActor,
+  createWorkloadContext,
+  untilDone,
+} from '../workload-context.ts';
 import { connectClient } from '../workload.ts';
 import { checkDeliveries } from './check-deliveries.ts';
 import { checkLocks } from './check-locks.ts';
@@ -25,8 +30,8 @@ import {
   QUEUE_NAME,
   URGENT_JOBS_TOPIC,
   parseJobName,
-} from './queue-stage.ts';
-import type { QueueActor, QueueContext } from './queue-stage.ts';
+} from './queue-context.ts';
+import type { QueueActor, QueueContext } from './queue-context.ts';
 import { workOnRelay } from './relay-worker.ts';
 import { replayQueue } from './replay.ts';
 import { workInLoop, workWithHandler } from './sdk-workers.ts';

@@ -8,11 +8,11 @@ import { errorCodeOf } from '@relevo/base/errors';
 import type { Channel } from '@relevo/base/ports';
 import { QueuesService, queueSubscription, workRequest } from '@relevo/rpc/gen/client/queues';
 import type { JobAcknowledgementAction, QueueJob } from '@relevo/rpc/gen/client/queues';
-import { pause } from '../stage.ts';
+import { pause } from '../workload-context.ts';
 import type { WorkerDecision, AcknowledgementOutcome } from './queue-history.ts';
 import { textOf } from './queue-logs.ts';
-import { JOBS_TOPIC, QUEUE_NAME, jobName } from './queue-stage.ts';
-import type { QueueActor } from './queue-stage.ts';
+import { JOBS_TOPIC, QUEUE_NAME, jobName } from './queue-context.ts';
+import type { QueueActor } from './queue-context.ts';
 import { outcomeOf, workOnJob } from './work.ts';
 
 const RECONNECT_MS = 200;

@@ -1,10 +1,10 @@
 /** Resets a queue that has finished all its jobs. Exactly the committed jobs from the new start offsets on must come again. */
 import { RelevoError } from '@relevo/client';
-import { connectSdk, pause } from '../stage.ts';
+import { connectSdk, pause } from '../workload-context.ts';
 import { offsetOf, partitionOf } from './queue-history.ts';
 import type { QueueLogs } from './queue-history.ts';
-import { QUEUE_NAME, jobName, parseJobName } from './queue-stage.ts';
-import type { QueueActor } from './queue-stage.ts';
+import { QUEUE_NAME, jobName, parseJobName } from './queue-context.ts';
+import type { QueueActor } from './queue-context.ts';
 
 const RETRY_MS = 400;
 

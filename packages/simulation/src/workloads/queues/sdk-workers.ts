@@ -1,10 +1,10 @@
 /** Queue workers that use the real SDK, either with a `for await` loop or with `queue.run`. */
 import { RelevoError } from '@relevo/client';
 import type { Job, Queue } from '@relevo/client';
-import { connectSdk, pause } from '../stage.ts';
+import { connectSdk, pause } from '../workload-context.ts';
 import type { WorkerDecision, AcknowledgementOutcome, ReceivedJob } from './queue-history.ts';
-import { QUEUE_NAME, jobName } from './queue-stage.ts';
-import type { QueueActor } from './queue-stage.ts';
+import { QUEUE_NAME, jobName } from './queue-context.ts';
+import type { QueueActor } from './queue-context.ts';
 import { drawDecision, recordAcknowledgement, outcomeOf, workOnJob } from './work.ts';
 
 export async function workInLoop(actor: QueueActor): Promise<void> {

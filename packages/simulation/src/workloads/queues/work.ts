@@ -1,5 +1,5 @@
 /** The random behaviour of simulated queue workers, including mistakes such as forgetting a job. */
-import { pause } from '../stage.ts';
+import { pause } from '../workload-context.ts';
 import type {
   Acknowledgement,
   AcknowledgementAction,
@@ -7,7 +7,7 @@ import type {
   AcknowledgementOutcome,
   ReceivedJob,
 } from './queue-history.ts';
-import type { QueueActor } from './queue-stage.ts';
+import type { QueueActor } from './queue-context.ts';
 
 /** Maps the error codes that an acknowledgement may get to its outcome. Any other code fails the run. */
 const OUTCOMES: Readonly<Record<string, AcknowledgementOutcome>> = {

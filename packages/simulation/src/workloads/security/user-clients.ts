@@ -12,8 +12,8 @@ import type { Account, Task } from '../../checkers/revocations.ts';
 import { KafkaClient } from '../kafka/kafka-client.ts';
 import { KafkaFetcher } from '../kafka/kafka-fetches.ts';
 import { KafkaDisconnected, KafkaLink } from '../kafka/kafka-link.ts';
-import { pause } from '../stage.ts';
-import type { Actor } from '../stage.ts';
+import { pause } from '../workload-context.ts';
+import type { Actor } from '../workload-context.ts';
 import { GUARDED_RESOURCE as topic, kafkaAddressOf, logIn } from './secure-listeners.ts';
 
 const PAUSE_MS = 100;

@@ -3,7 +3,7 @@ import { storedLog } from '../../checkers/log-recorder.ts';
 import type { PartitionLogs } from '../../checkers/logged.ts';
 import type { CheckedCluster } from '../../cluster/checked-cluster.ts';
 import { checkLeader, checkReplica } from './check-logs.ts';
-import { COMPACTED_INPUT_TOPIC, isCheckedPartition } from './stage.ts';
+import { COMPACTED_INPUT_TOPIC, isCheckedPartition } from './transaction-context.ts';
 
 /** The tolerance in comparisons of expiry times, because a broker's clock runs slightly fast or slow. */
 const DRIFT_MS = 5;

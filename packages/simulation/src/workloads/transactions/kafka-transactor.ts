@@ -17,9 +17,14 @@ import type {
   ProducerIdAndEpoch,
   TopicPartition,
 } from '../kafka/transaction-calls.ts';
-import { connectKafka, pause } from '../stage.ts';
-import { PARTITIONS, TRANSACTION_TIMEOUT_MS } from './stage.ts';
-import type { TransactionActor, NewRecord, Transactor, WriteRecords } from './stage.ts';
+import { connectKafka, pause } from '../workload-context.ts';
+import { PARTITIONS, TRANSACTION_TIMEOUT_MS } from './transaction-context.ts';
+import type {
+  TransactionActor,
+  NewRecord,
+  Transactor,
+  WriteRecords,
+} from './transaction-context.ts';
 import type { TransactionOutcome } from './transaction-history.ts';
 
 const COPY_CHANCE = 0.3;
@@ -120,7 +125,7 @@ export class KafkaTransactor implements Transactor {
     const { baseOffset } = answer.response;
     this.#copy(async () => {
       const copy = await this.#otherCalls.produce(claim, at, batch);
-      // A broker refuses a repeated batch whose transaction has ended: see `repeat-checks.ts`.
+      // A broker refuses a repeated batch whose transaction has ended: see `duplicate-batch-checks.ts`.
       if (copy.error === 'OUT_OF_ORDER_SEQUENCE_NUMBER' && this.#endsSent > endsBefore) return;
       if (!this.#succeeds('a copy of Produce', copy) || copy.response.baseOffset === baseOffset)
         return;

@@ -4,9 +4,9 @@ import type { KafkaRecord } from '../kafka/kafka-fetches.ts';
 import { KafkaGroup } from '../kafka/kafka-group.ts';
 import { KafkaTransactor } from './kafka-transactor.ts';
 import { PartitionReader, committedReadOf } from './readers.ts';
-import { SESSION_TIMEOUT_MS, connectKafka, connectSdk, pause } from '../stage.ts';
-import { GROUP, INPUT_TOPIC, OUTPUT_TOPIC, TRANSACTION_TIMEOUT_MS } from './stage.ts';
-import type { TransactionActor, ClientKind } from './stage.ts';
+import { SESSION_TIMEOUT_MS, connectKafka, connectSdk, pause } from '../workload-context.ts';
+import { GROUP, INPUT_TOPIC, OUTPUT_TOPIC, TRANSACTION_TIMEOUT_MS } from './transaction-context.ts';
+import type { TransactionActor, ClientKind } from './transaction-context.ts';
 
 const POLL_MS = 300;
 const BACKOFF_MS = 100;

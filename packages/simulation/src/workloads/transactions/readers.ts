@@ -5,9 +5,9 @@ import { KafkaFetcher } from '../kafka/kafka-fetches.ts';
 import type { KafkaRecord, FetchPosition } from '../kafka/kafka-fetches.ts';
 import { KafkaDisconnected } from '../kafka/kafka-link.ts';
 import type { TopicPartition } from '../kafka/transaction-calls.ts';
-import { connectKafka, connectSdk, pause } from '../stage.ts';
-import { PARTITIONS, partitionsOf } from './stage.ts';
-import type { TransactionActor } from './stage.ts';
+import { connectKafka, connectSdk, pause } from '../workload-context.ts';
+import { PARTITIONS, partitionsOf } from './transaction-context.ts';
+import type { TransactionActor } from './transaction-context.ts';
 import type { CommittedRead } from './transaction-history.ts';
 
 const MAX_WAIT_MS = 800;

@@ -1,8 +1,8 @@
 /** A transactional producer for the simulation that uses the real SDK. */
 import { RelevoError } from '@relevo/client';
 import type { Producer, Relevo } from '@relevo/client';
-import { TRANSACTION_TIMEOUT_MS } from './stage.ts';
-import type { TransactionActor, Transactor, WriteRecords } from './stage.ts';
+import { TRANSACTION_TIMEOUT_MS } from './transaction-context.ts';
+import type { TransactionActor, Transactor, WriteRecords } from './transaction-context.ts';
 import type { TransactionOutcome } from './transaction-history.ts';
 
 /** The errors that a transaction may end with. Any other error with a known outcome fails the run. */

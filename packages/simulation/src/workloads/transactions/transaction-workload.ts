@@ -8,7 +8,7 @@ import { failOnAnomalies } from '../../cluster/run.ts';
 import { TargetedFaults } from '../../faults/aimed-faults.ts';
 import type { Prng } from '../../world/prng.ts';
 import type { World } from '../../world/world.ts';
-import { bootActor, createWorkloadContext, untilDone } from '../stage.ts';
+import { bootActor, createWorkloadContext, untilDone } from '../workload-context.ts';
 import { checkLeaders, checkReplicas, isCompacted } from './check-cluster.ts';
 import { checkExactlyOnce, checkHistory } from './check-history.ts';
 import { checkLogs } from './check-logs.ts';
@@ -24,8 +24,8 @@ import {
   TRANSACTION_TIMEOUT_MS,
   isCheckedPartition,
   partitionsOf,
-} from './stage.ts';
-import type { TransactionActor, ClientKind, TransactionContext } from './stage.ts';
+} from './transaction-context.ts';
+import type { TransactionActor, ClientKind, TransactionContext } from './transaction-context.ts';
 import type { TransactionOutcome, CommittedRead } from './transaction-history.ts';
 import { TransactionWriter } from './writer.ts';
 

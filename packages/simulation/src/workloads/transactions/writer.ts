@@ -3,14 +3,19 @@ import { partitionName } from '@relevo/base/ids';
 import type { TopicPartition } from '../kafka/transaction-calls.ts';
 import { KafkaTransactor } from './kafka-transactor.ts';
 import { SdkTransactor } from './sdk-transactor.ts';
-import { PRODUCER_EXPIRATION_MS, connectSdk, pause } from '../stage.ts';
+import { PRODUCER_EXPIRATION_MS, connectSdk, pause } from '../workload-context.ts';
 import {
   COMPACTED_INPUT_TOPIC,
   INPUT_TOPIC,
   TRANSACTION_TIMEOUT_MS,
   partitionsOf,
-} from './stage.ts';
-import type { TransactionActor, ClientKind, Transactor, WriteRecords } from './stage.ts';
+} from './transaction-context.ts';
+import type {
+  TransactionActor,
+  ClientKind,
+  Transactor,
+  WriteRecords,
+} from './transaction-context.ts';
 import type {
   TransactionAttempt,
   TransactionOutcome,

@@ -1,0 +1,70 @@
+/**
+ * Collects the source's ACLs that a mirror may copy, including those for schema subjects, which
+ * Kafka's DescribeAcls omits.
+ */
+import { aclKey } from '@relevo/base/rights';
+import type { Acl } from '@relevo/base/rights';
+import type { ClusterImage } from '@relevo/controller/image';
+import { parseRight } from '@relevo/controller/parts/security';
+import type { AccessRule } from '@relevo/controller/parts/security';
+import { formatFinding } from './copy-support.ts';
+import type { MirrorLink } from './mirror-link.ts';
+import { sendRelevoRequest } from './moments/ask-source.ts';
+
+const RULES_SHOWN_MAX = 200;
+
+export interface CopyableAcls {
+  readonly rules: readonly Acl[];
+  readonly warnings: readonly string[];
+}
+
+/** Returns the source's ACLs that may be copied. `listed` is the source's response to DescribeAcls. */
+export async function copyableAcls(
+  image: () => ClusterImage,
+  link: MirrorLink,
+  listed: readonly Acl[],
+): Promise<CopyableAcls> {
+  const { rules, warnings } = await furtherRules(image, link);
+  return { rules: [...listed, ...rules], warnings };
+}
+
+/**
+ * Reads the source's ACLs for schema subjects. Its ACLs for MQTT topics only cause a warning,
+ * because each cluster maps MQTT names to topics in its own way.
+ */
+async function furtherRules(image: () => ClusterImage, link: MirrorLink): Promise<CopyableAcls> {
+  const answer = await sendRelevoRequest(link.source, { wantsRules: true });
+  const copied = aclsCopiedBy(image(), link).filter(({ type }) => type === 'subject');
+  if (answer?.hasRules !== true) {
+    const warning =
+      'the source does not list rules for subjects and MQTT names, so any that it has are not copied';
+    // This source broker cannot list schema subject ACLs. Keep those copied earlier: the source may
+    // be in a rolling upgrade, in which only its newer brokers can list them.
+    return { rules: copied, warnings: answer || link.registry ? [warning] : [] };
+  }
+  const ofType = (type: Acl['type']): Acl[] =>
+    answer.rules.flatMap((rule) => (rule.type === type ? { ...rule, ...parseRight(rule) } : []));
+  const isAbsent = (rule: Acl): boolean => !image().acls.has(aclKey(rule));
+  const { rules, warnings } = link.registry
+    ? { rules: ofType('subject'), warnings: [] }
+    : {
+        rules: ofType('subject').filter((rule) => !isAbsent(rule)),
+        warnings: formatAclFinding(
+          'these ACLs are copied only with --registry',
+          ofType('subject').filter(isAbsent),
+        ),
+      };
+  const ofMqtt = formatAclFinding(
+    'ACLs for MQTT names are not copied, so add them here',
+    ofType('mqttTopic').filter(isAbsent),
+  );
+  return { rules, warnings: [...warnings, ...ofMqtt] };
+}
+
+export const aclsCopiedBy = ({ acls }: ClusterImage, { name }: MirrorLink): AccessRule[] =>
+  [...acls.values()].filter(({ mirror }) => mirror === name);
+export const isPattern = ({ name, prefixed }: Acl): boolean => prefixed || name === '*';
+export const formatAcl = ({ principal, deny, action, type, name, prefixed }: Acl): string =>
+  `${principal} may ${deny ? 'not ' : ''}${action} ${type} ${name}${prefixed ? '*' : ''}`;
+export const formatAclFinding = (text: string, rules: readonly Acl[]): string[] =>
+  formatFinding(text, rules.map(formatAcl), RULES_SHOWN_MAX);

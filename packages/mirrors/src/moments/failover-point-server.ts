@@ -1,0 +1,287 @@
+/**
+ * Takes a snapshot of this cluster's offsets (a "moment"), as a failover point for a cluster that
+ * mirrors it. Any broker can do so, in three round trips to the partition leaders:
+ *
+ *     prepare   Each leader catches up with the metadata, and confirms that it is ready.
+ *     hold      Each leader pauses its high watermarks, and reports them.
+ *     release   Each leader confirms that they have stayed paused, and lets them advance again.
+ *
+ * So all the offsets were current at the same instant. Appends and replication go on meanwhile, but
+ * producers' acknowledgements wait for one round trip.
+ */
+import { withConnectLatency } from '@relevo/base/connect-latency';
+import type { ConnectLatencyDeps } from '@relevo/base/connect-latency';
+import { ApiError } from '@relevo/base/errors';
+import { NO_BROKER, uuid, uuidFromBytes } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import { route } from '@relevo/base/ports';
+import type { Ports, Route } from '@relevo/base/ports';
+import { hasTimelines } from '@relevo/controller/cluster/features';
+import type { ClusterImage } from '@relevo/controller/image';
+import { readOnlyTopic } from '@relevo/controller/parts/mirrors';
+import { timelineOf } from '@relevo/controller/metadata/topic-image';
+import type { LiveTopic } from '@relevo/controller/metadata/topic-image';
+import { isFrozen } from '@relevo/controller/topics/topic-state';
+import { MASKABLE_TOPICS } from '@relevo/coordination/carried/masks';
+import { CHUNKS_TOPIC } from '@relevo/coordination/mirrors/chunk-shard';
+import { AUDIT_TOPIC } from '@relevo/domain/audit-event';
+import { GROUPS_TOPIC } from '@relevo/domain/groups-topic';
+import {
+  MomentPeersService as methods,
+  sourceAnswer,
+  sourceQuestion,
+} from '@relevo/rpc/gen/cluster/mirror-source';
+import type * as wire from '@relevo/rpc/gen/cluster/mirror-source';
+import type {
+  Access,
+  BrokerCalls,
+  Caller,
+  ImageWaits,
+  MetadataFreshness,
+} from '../broker-services.ts';
+import { groupBy } from '../copy-support.ts';
+import { NEEDS_RELEVO_MESSAGE } from './ask-source.ts';
+import { AclFilteredLogs } from './acl-filtered-logs.ts';
+import type { AclFilteredLogsDeps } from './acl-filtered-logs.ts';
+
+const STEP_MS = 2_000;
+
+export interface FailoverPointServerDeps
+  extends Pick<Ports, 'clock' | 'random'>, ConnectLatencyDeps, AclFilteredLogsDeps {
+  readonly nodeId: BrokerId;
+  readonly admin: ImageWaits;
+  readonly freshness: MetadataFreshness;
+  readonly brokerCalls: BrokerCalls;
+  /** Asks the transaction coordinators to abort the open transactions of these producers. */
+  readonly abortTransactions: (producerIds: readonly number[]) => Promise<void>;
+}
+
+type Allows = (
+  operation: Parameters<Access['allows']>[1],
+  type: 'topic' | 'group' | 'cluster',
+  name: string,
+) => boolean;
+
+export class FailoverPointServer {
+  readonly #deps: FailoverPointServerDeps;
+  readonly #masked: AclFilteredLogs;
+  /** For each offset snapshot in progress, by id: the function that lets the high watermarks advance again. */
+  readonly #holds = new Map<string, () => void>();
+
+  constructor(deps: FailoverPointServerDeps) {
+    this.#deps = deps;
+    this.#masked = new AclFilteredLogs(deps);
+  }
+
+  routes(): Route[] {
+    return [
+      route(methods.prepareMoment, (step) => this.#prepare(step)),
+      route(methods.holdMoment, async (step) => this.#hold(step)),
+      route(methods.releaseMoment, async ({ id }) => {
+        const release = this.#holds.get(id);
+        if (release === undefined) throw noMoment('its brokers did not all answer in time');
+        this.#holds.delete(id);
+        release();
+        return { marks: [] };
+      }),
+    ];
+  }
+
+  async answer(caller: Caller, question: wire.SourceQuestion): Promise<wire.SourceAnswer> {
+    const allows: Allows = (...right) => this.#deps.access.allows(caller, ...right);
+    const answer =
+      question.positions.length > 0
+        ? sourceAnswer({ reads: await this.#masked.read(caller, question.positions) })
+        : await this.#answer(question, allows);
+    const isMasked = answer.reads.length + answer.maskedTopics.length > 0;
+    const hasRules = question.wantsRules && allows('describeRights', 'cluster', '');
+    const rules = (hasRules ? [...this.#deps.image().acls.values()] : []).filter(
+      ({ type }) => type === 'subject' || type === 'mqttTopic',
+    );
+    return { ...answer, hasRules, rules, maskId: isMasked ? this.#masked.maskId(caller) : '' };
+  }
+
+  /** Takes a snapshot of this cluster's own offsets, after its coordinators have committed pending writes. */
+  localFailoverPoint(topics: readonly string[]): Promise<wire.SourceAnswer> {
+    return this.#answer(sourceQuestion({ topics, wantsMoment: true, isFinal: true }), () => true);
+  }
+
+  async #answer(question: wire.SourceQuestion, allows: Allows): Promise<wire.SourceAnswer> {
+    const { freshness, clock } = this.#deps;
+    await freshness.untilCurrent();
+    const image = this.#deps.image();
+    if (!hasTimelines(image)) throw new ApiError('UNSUPPORTED_VERSION', NEEDS_RELEVO_MESSAGE);
+    const topics = topicsNamed(image, question.topics).filter(({ name }) =>
+      allows('listOffsets', 'topic', name),
+    );
+    const { lastClaim } = image;
+    if (!question.wantsMoment || topics.length === 0)
+      return sourceAnswer({ lastClaim, topics: topics.map((one) => described(image, one)) });
+
+    const mayMask = question.takesMasked && allows('readMaskedState', 'cluster', '');
+    const maskedTopics = MASKABLE_TOPICS.filter(
+      (name) => mayMask && !allows('fetch', 'topic', name),
+    );
+    const mayRead = (name: string): boolean =>
+      maskedTopics.includes(name) || allows('fetch', 'topic', name);
+    const allState = stateTopicsOf(image);
+    const state = allState.filter(({ name }) => mayRead(name));
+    const timeMs = clock.wallMs();
+    // `holds` pauses the high watermarks, so that end offsets and group offsets are from the same
+    // instant. That delays producers, so skip it if the caller may not read group offsets anyway.
+    const options = { isFinal: question.isFinal, holds: mayRead(GROUPS_TOPIC) };
+    const marks = await this.#find(image, [...topics, ...state], options);
+    return sourceAnswer({
+      maskedTopics,
+      lastClaim,
+      timeMs,
+      topics: topics.map((one) => described(image, one, marks.get(one.id))),
+      stateTopics: state.map((one) => described(image, one, marks.get(one.id))),
+      deniedTopics: [...new Set([GROUPS_TOPIC, ...allState.map(({ name }) => name)])].filter(
+        (name) => !mayRead(name),
+      ),
+      groupSettings: [...image.groupSettings]
+        .filter(([group]) => allows('describeGroup', 'group', group))
+        .map(([group, settings]) => ({
+          group,
+          settings,
+          deadLetterOwner: image.deadLetterOwners.get(group)?.user ?? '',
+        })),
+    });
+  }
+
+  /** Collects the partitions' current offsets from their leaders: by topic id, sorted by partition number. */
+  async #find(
+    image: ClusterImage,
+    topics: readonly LiveTopic[],
+    { isFinal, holds }: { readonly isFinal: boolean; readonly holds: boolean },
+  ): Promise<Map<string, wire.PartitionMark[]>> {
+    const { brokerCalls, freshness, random } = this.#deps;
+    const leaderless = topics.find(({ partitions }) =>
+      partitions.some(({ leader }) => leader === NO_BROKER),
+    );
+    if (leaderless) throw noMoment(`a partition of "${leaderless.name}" has no leader`);
+    const leaders = [
+      ...new Set(topics.flatMap(({ partitions }) => partitions.map(({ leader }) => leader))),
+    ];
+    const step = {
+      id: uuidFromBytes(random.bytes(16)),
+      metadataIndex: image.index,
+      topicIds: topics.map(({ id }) => id),
+      isFinal,
+    };
+    const askAll = (method: typeof methods.holdMoment): Promise<wire.PartitionMarks[]> =>
+      Promise.all(
+        leaders.map((id) =>
+          brokerCalls.call(id, method, step, withConnectLatency(this.#deps, STEP_MS)),
+        ),
+      );
+    let answers = await askAll(methods.prepareMoment);
+    if (holds) {
+      answers = await askAll(methods.holdMoment).catch(async (error: unknown) => {
+        await Promise.allSettled([askAll(methods.releaseMoment)]);
+        throw error;
+      });
+      await askAll(methods.releaseMoment);
+    }
+    const all = answers.flatMap(({ marks }) => marks).sort((a, b) => a.partition - b.partition);
+    const marks = new Map(groupBy(all, ({ topicId }) => topicId));
+
+    // If a leader has changed or a partition was added meanwhile, the collected offsets may miss
+    // committed records. Check that against current metadata.
+    await freshness.untilCurrent();
+    const now = this.#deps.image();
+    const epochsOf = (some: readonly { readonly leaderEpoch: number }[] = []): string =>
+      some.map(({ leaderEpoch }) => leaderEpoch).join();
+    const isSame = topics.every(
+      ({ id }) => epochsOf(marks.get(id)) === epochsOf(now.topicsById.get(id)?.partitions),
+    );
+    if (isSame && stateTopicsOf(now).length === stateTopicsOf(image).length) return marks;
+    throw noMoment('its leaders have changed meanwhile');
+  }
+
+  async #prepare(step: wire.MomentStep): Promise<wire.PartitionMarks> {
+    const { admin, image, partitions, localState, abortTransactions } = this.#deps;
+    await admin.untilImage(({ index }) => index >= step.metadataIndex, STEP_MS);
+    if (image().index < step.metadataIndex) throw noMoment('a broker lacks the latest metadata');
+    if (step.isFinal) {
+      const open = partitions
+        .openTransactions()
+        .filter(({ held }) => isFrozen(image(), held.topicId));
+      if (open.length > 0) await abortTransactions(open.map(({ producerId }) => producerId));
+      await localState.flush();
+    }
+    return this.#marks(step);
+  }
+
+  #hold(step: wire.MomentStep): wire.PartitionMarks {
+    const marks = this.#marks(step);
+    const release = this.#deps.partitions.holdWatermarks(() => this.#holds.delete(step.id));
+    this.#holds.set(step.id, release);
+    return marks;
+  }
+
+  #marks({ topicIds }: wire.MomentStep): wire.PartitionMarks {
+    const { image, partitions, nodeId } = this.#deps;
+    const topics = topicIds.flatMap((id) => image().topicsById.get(uuid(id)) ?? []);
+    const marks = topics.flatMap(({ id: topicId, name, partitions: placed }) =>
+      placed.flatMap(({ leader }, partition) => {
+        if (leader !== nodeId) return [];
+        const at = { topicId, partition };
+        const led = partitions.led(at);
+        if (led === undefined || !partitions.knowsCommitted(at))
+          throw noMoment(`the leader of ${name}-${partition} does not know yet what is committed`);
+        const {
+          leaderEpoch,
+          highWatermark,
+          logStartOffset: logStart,
+          lastStableOffset: lastStable,
+        } = led;
+        return {
+          ...at,
+          leaderEpoch,
+          highWatermark,
+          logStart,
+          lastStable,
+          logEnd: led.logEndOffset,
+        };
+      }),
+    );
+    return { marks };
+  }
+}
+
+const noMoment = (why: string): ApiError =>
+  new ApiError('LEADER_NOT_AVAILABLE', `it has no moment now, because ${why}`);
+
+const topicsNamed = ({ topicsByName }: ClusterImage, names: readonly string[]): LiveTopic[] =>
+  [...new Set(names)]
+    .flatMap((name) => topicsByName.get(name) ?? [])
+    .filter(({ internal }) => !internal);
+
+const stateTopicsOf = ({ topicsById }: ClusterImage): LiveTopic[] =>
+  [...topicsById.values()].filter(
+    ({ internal, name }) => internal && !name.startsWith(AUDIT_TOPIC) && name !== CHUNKS_TOPIC,
+  );
+
+function described(
+  image: ClusterImage,
+  topic: LiveTopic,
+  marks: readonly wire.PartitionMark[] = [],
+): wire.DescribedTopic {
+  const { id, name, storageName } = topic;
+  return {
+    id,
+    name,
+    storageName,
+    timeline: timelineOf(topic),
+    promotedMs: image.mirroredTopics.get(id)?.cut?.timeMs ?? -1,
+    isMirrored: readOnlyTopic(image, id) !== undefined,
+    isFrozen: isFrozen(image, id),
+    leaders: topic.partitions.map(({ leader }) => leader),
+    starts: marks.map(({ logStart }) => logStart),
+    stables: marks.map(({ lastStable }) => lastStable),
+    ends: marks.map(({ highWatermark }) => highWatermark),
+    isSettled: marks.every(({ lastStable, logEnd }) => lastStable === logEnd),
+  };
+}

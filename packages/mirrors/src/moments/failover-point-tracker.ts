@@ -1,0 +1,335 @@
+/**
+ * Maintains a mirror's failover point, or "moment": the source's end offsets and group state at one
+ * time. The mirror's coordinator reads moments from the source regularly, and stores each in the
+ * metadata once the local logs have all records up to its offsets.
+ *
+ * A failover truncates the logs to the last stored moment, so local compaction and deletion must
+ * not pass its offsets. A topic that has no moment yet uses the source's current offsets as that
+ * limit.
+ *
+ * Every selected topic must be copied up to a moment, even a stopped or new one, or a failover could
+ * keep half a transaction. Topics that are no longer selected are not waited for.
+ */
+import { messageOf } from '@relevo/base/errors';
+import { Semaphore } from '@relevo/base/semaphore';
+import { hasTimelines } from '@relevo/controller/cluster/features';
+import type { MomentCommit } from '@relevo/controller/mirrors/mirror-changes';
+import { NO_MOMENT } from '@relevo/controller/mirrors/mirror-moments';
+import { awaitsRewind, followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import type {
+  MirroredTopic,
+  MirrorEntry,
+  MirrorMoment,
+  TopicMoment,
+} from '@relevo/controller/parts/mirrors';
+import { abridgedList } from '../copy-support.ts';
+import type { MirrorLink } from '../mirror-link.ts';
+import type { MirrorMetadataWriter } from '../mirror-metadata-writer.ts';
+import { selectedTopics } from '../source-topics.ts';
+import type { MirroredState, MirroredStateChanges } from '../state/source-state.ts';
+import type { MirrorClusterProgress } from '../status.ts';
+import { FailoverPointReader } from './failover-point-reader.ts';
+import type {
+  FailoverPoint,
+  FailoverPointReaderDeps,
+  TopicAtFailoverPoint,
+} from './failover-point-reader.ts';
+import { MirroredStateWriter } from './stored-state.ts';
+import type { StoredStateDeps } from './stored-state.ts';
+
+const READ_EVERY_MS = 2_000;
+const RETRY_MS = 500;
+const CHECK_EVERY_MS = 250;
+/** The most snapshots of the source's offsets to keep while the copy catches up. Above this, half are dropped. */
+const PENDING_MAX = 32;
+const LATE_AFTER_MS = 30_000;
+/**
+ * A failover point blocks compaction and deletion of later records, so that the logs can be
+ * truncated back to it. It is given up if the mirror reaches no newer point for this long.
+ */
+const HOLD_MAX_MS = 3600_000;
+
+export interface FailoverPointTrackerDeps extends FailoverPointReaderDeps, StoredStateDeps {
+  readonly changes: MirrorMetadataWriter;
+  readonly progress: () => Promise<MirrorClusterProgress>;
+}
+
+interface Pending extends FailoverPoint {
+  /** The names of the topics requested from the source. Any that is missing in `topics` was deleted there. */
+  readonly asked: ReadonlySet<string>;
+  /** The changes to groups, queues and MQTT sessions since the previous pending failover point. */
+  readonly changes: MirroredStateChanges;
+  /** False if a failover cannot use these offsets, because compaction or deletion here may have passed them. */
+  readonly isUsable: boolean;
+}
+
+export class FailoverPointTracker {
+  readonly #link: MirrorLink;
+  readonly #deps: FailoverPointTrackerDeps;
+  readonly #reader: FailoverPointReader;
+  readonly #writer: MirroredStateWriter;
+  readonly #reads = new Semaphore(1);
+  /** When `#read` and `#check` run next; Infinity while running. A hanging `#read` does not delay `#check`. */
+  readonly #dueMs = { read: 0, check: 0 };
+  #pending: Pending[] = [];
+  #names: readonly string[] | undefined;
+  #readMs = 0;
+  #reachedMs: number;
+  /** When the mirror began to wait for its logs to reach newer offsets of the source; Infinity if it is not waiting. */
+  #waitingMs = Infinity;
+  #blocker = '';
+
+  constructor(link: MirrorLink, deps: FailoverPointTrackerDeps) {
+    this.#link = link;
+    this.#deps = deps;
+    this.#reader = new FailoverPointReader(link, deps);
+    this.#writer = new MirroredStateWriter(link.name, deps);
+    this.#reachedMs = deps.clock.monotonicMs();
+  }
+
+  /** Messages for the mirror's status, for example that a failover would have to roll back too far. */
+  get findings(): { readonly problems: readonly string[]; readonly warnings: readonly string[] } {
+    const { clock, image } = this.#deps;
+    const { warnings } = this.#reader;
+    if (clock.monotonicMs() <= this.#reachedMs + LATE_AFTER_MS || this.#blocker === '')
+      return { problems: [], warnings };
+    const late = `there is no recent moment to fail over to: ${this.#blocker}`;
+    const { timeMs } = image().mirrorMoments.get(this.#link.name) ?? NO_MOMENT;
+    return timeMs >= 0 && this.#copied().some(({ moment }) => moment)
+      ? { problems: [late], warnings }
+      : { problems: [], warnings: [...warnings, late] };
+  }
+
+  /** The source's topic ids and partition counts as last read, joined into a string to detect changes. */
+  get layout(): string | undefined {
+    const topics = this.#pending.at(-1)?.topics.values();
+    return (
+      topics &&
+      [...topics]
+        .map(({ id, ends }) => `${id}:${ends.length}`)
+        .sort()
+        .join()
+    );
+  }
+
+  /** Starts the work that is due. Call it regularly. */
+  run(mirror: MirrorEntry): void {
+    const { image, clock } = this.#deps;
+    if (!hasTimelines(image()) || mirror.isPaused || this.#entries().some(awaitsRewind)) {
+      this.#reachedMs = clock.monotonicMs();
+      return;
+    }
+    const start = async (loop: 'read' | 'check', work: () => Promise<number>): Promise<void> => {
+      const nowMs = clock.monotonicMs();
+      if (nowMs < this.#dueMs[loop]) return;
+      this.#dueMs[loop] = Infinity;
+      const pauseMs = await work().catch((error: unknown) => {
+        this.#blocker = messageOf(error);
+        return RETRY_MS;
+      });
+      this.#dueMs[loop] = nowMs + pauseMs;
+    };
+    void start('read', () => this.#reads.run(() => this.#read(mirror)));
+    if (this.#pending.length > 0)
+      void start('check', () => this.#check(mirror).then(() => CHECK_EVERY_MS));
+  }
+
+  /** Reads the source's share group, consumer group and MQTT state a last time before the mirroring ends. */
+  finalState(topics: readonly MirroredTopic[]): Promise<MirroredState> {
+    return this.#reads.run(async () => {
+      await this.#reader.read(
+        topics.map(({ name }) => name),
+        true,
+      );
+      return new Map(this.#reader.state);
+    });
+  }
+
+  /** Reads a new candidate failover point from the source. Returns the delay until the next read, in ms. */
+  async #read(mirror: MirrorEntry): Promise<number> {
+    const asked = new Set(this.#names ?? (await this.#listNames(mirror)));
+    const entries = this.#copied();
+    this.#names = undefined;
+    const moment = await this.#reader.read([...asked], false);
+    // List the source's topics again, and start over if there is a new one. The offsets just read
+    // do not cover that topic, so a failover to them could keep only part of a transaction.
+    this.#names = await this.#listNames(mirror);
+    const appeared = this.#names.find((name) => !asked.has(name));
+    if (appeared !== undefined) {
+      this.#blocker = `topics keep appearing at the source, such as "${appeared}"`;
+      return 0;
+    }
+    const isUsable = !moment.isExact || entries.every((one) => one.moment || !partOf(moment, one));
+    this.#pending.push({ ...moment, asked, isUsable, changes: this.#reader.takeChanges() });
+    this.#readMs = this.#deps.clock.monotonicMs();
+    this.#waitingMs = Math.min(this.#waitingMs, this.#readMs);
+    return moment.isExact ? READ_EVERY_MS : Math.max(READ_EVERY_MS, this.#link.options.refreshMs);
+  }
+
+  /**
+   * Lists the topics whose offsets are requested from the source: the mirrored ones, and those that
+   * will be mirrored. Topics that were later excluded from the mirror stay on the list, to keep
+   * their group offsets current, unless a partition has no leader: that would fail the whole
+   * request.
+   */
+  async #listNames({ name: mirror, isClosed }: MirrorEntry): Promise<string[]> {
+    const metadata = await this.#link.source.metadata();
+    const selected = isClosed ? [] : selectedTopics(this.#link, metadata);
+    const isWanted = ({ name }: MirroredTopic): boolean =>
+      this.#link.selectsTopic(name) ||
+      metadata.topics.get(name)?.partitions.every(({ leader }) => leader >= 0) === true;
+    const image = this.#deps.image();
+    const known = new Set(topicsOfMirror(image, mirror).map(({ name }) => name));
+    const added = selected.filter(({ name }) => !known.has(name) && !image.topicsByName.has(name));
+    return [...this.#entries().filter(followsSource).filter(isWanted), ...added].map(
+      ({ name }) => name,
+    );
+  }
+
+  /** Finds the newest snapshot of the source's offsets that the copy has reached, and stores it for a failover. */
+  async #check(mirror: MirrorEntry): Promise<void> {
+    const { selectsTopic } = this.#link;
+    const { clock } = this.#deps;
+    if (this.#pending.length > PENDING_MAX) this.#pending = thinned(this.#pending);
+    if (await this.#holdTopics(mirror)) return;
+    const progress = await this.#deps.progress();
+    const entries = new Map(this.#entries().map((one) => [one.name, one]));
+    const rejoined = this.#copied().filter(({ cut }) => cut);
+    const isReached = (moment: Pending): boolean => {
+      // Skip this snapshot of the source if a local topic became a mirror after it was taken,
+      // because it has no group offsets for that topic.
+      if (rejoined.some(({ name }) => !moment.asked.has(name))) return false;
+      const behind = [...moment.topics.values()].filter((topic) => {
+        if (!selectsTopic(topic.name)) return false;
+        const entry = entries.get(topic.name);
+        if (entry === undefined) return this.#names?.includes(topic.name) !== false;
+        return (
+          followsSource(entry) &&
+          partOf(moment, entry) &&
+          !hasReached(entry, topic, moment, progress)
+        );
+      });
+      if (behind.length > 0) this.#blocker = heldBy(behind);
+      return behind.length === 0;
+    };
+    const passed = this.#pending.splice(
+      0,
+      this.#pending.findLastIndex((one) => one.isUsable && isReached(one)) + 1,
+    );
+    const moment = passed.at(-1);
+    if (moment === undefined) return;
+    const { timeMs, committed, isExact, asked } = moment;
+    const state = await this.#writer.write(joined(passed));
+    const topics = [...entries.values()]
+      .filter(({ name }) => asked.has(name) || !isExact || !selectsTopic(name))
+      .map((one) => ({
+        topicId: one.topicId,
+        moment: selectsTopic(one.name) ? offsetsOf(moment, one, true) : undefined,
+      }));
+    await this.#commit(mirror, { ...state, timeMs, committed, hasAllTopics: isExact }, topics);
+    [this.#reachedMs, this.#waitingMs] = [clock.monotonicMs(), Infinity];
+  }
+
+  /**
+   * Stops local compaction and deletion at the source's last known offsets, so that a failover can
+   * still roll back to any later offsets. Sets this limit for topics that have none, and moves it
+   * for all topics if the mirror has been behind for too long. Returns whether it changed any
+   * limit.
+   */
+  async #holdTopics(mirror: MirrorEntry): Promise<boolean> {
+    const nowMs = this.#deps.clock.monotonicMs();
+    const latest = this.#pending.at(-1);
+    if (latest === undefined) return false;
+    // Measure the wait only up to the last answer from the source (`#readMs`). While the source is
+    // down, the local logs do not grow, so delaying their compaction and deletion does no harm.
+    const isOverdue = this.#readMs > this.#waitingMs + HOLD_MAX_MS;
+    const topics = this.#copied()
+      .filter((one) => isOverdue || one.moment === undefined)
+      .map((one) => ({ topicId: one.topicId, moment: offsetsOf(latest, one, false) }))
+      .filter(({ moment }) => isOverdue || moment !== undefined);
+    if (topics.length === 0) return false;
+    this.#pending = this.#pending.map((one) => ({ ...one, isUsable: !one.isExact }));
+    await this.#commit(mirror, { hasAllTopics: false }, topics);
+    this.#waitingMs = nowMs;
+    if (this.#dueMs.read < Infinity) this.#dueMs.read = 0;
+    return true;
+  }
+
+  #commit(
+    { name, changeId }: MirrorEntry,
+    change: Partial<MirrorMoment>,
+    topics: MomentCommit['topics'],
+  ): Promise<void> {
+    const before = this.#deps.image().mirrorMoments.get(name) ?? NO_MOMENT;
+    const value = { moment: { ...before, ...change, version: before.version + 1 }, topics };
+    return this.#deps.changes.alter({
+      name,
+      basis: changeId,
+      id: changeId,
+      change: { case: 'moment', value },
+    });
+  }
+
+  #copied(): MirroredTopic[] {
+    return this.#entries().filter((one) => followsSource(one) && this.#link.selectsTopic(one.name));
+  }
+
+  #entries(): MirroredTopic[] {
+    const image = this.#deps.image();
+    return topicsOfMirror(image, this.#link.name).filter(({ topicId }) =>
+      image.topicsById.has(topicId),
+    );
+  }
+}
+
+const heldBy = (topics: readonly TopicAtFailoverPoint[]): string =>
+  `the copy of ${abridgedList(topics.map(({ name }) => `"${name}"`)).join(', ')} is missing, stopped or behind; ` +
+  'let it catch up, or leave it out with "relevo mirror alter --exclude"';
+
+function partOf(
+  { topics }: FailoverPoint,
+  { name, sourceTopicId }: MirroredTopic,
+): TopicAtFailoverPoint | undefined {
+  const topic = topics.get(name);
+  return topic?.id === sourceTopicId ? topic : undefined;
+}
+
+function offsetsOf(
+  moment: FailoverPoint,
+  entry: MirroredTopic,
+  isReached: boolean,
+): TopicMoment | undefined {
+  const topic = moment.isExact ? partOf(moment, entry) : undefined;
+  return topic && { starts: topic.starts, stables: topic.stables, ends: topic.ends, isReached };
+}
+
+/** Whether the local logs have all records up to a failover point, and can still be truncated back to it. */
+function hasReached(
+  { topicId, moment: held }: MirroredTopic,
+  { starts, ends }: TopicAtFailoverPoint,
+  { isExact }: FailoverPoint,
+  { partitionAt }: MirrorClusterProgress,
+): boolean {
+  return ends.every((end, partition) => {
+    const heldEnd = held ? (held.ends[partition] ?? 0) : Infinity;
+    if (end === 0 && !(isExact && heldEnd > 0)) return true;
+    const copy = partitionAt(topicId, partition);
+    // Require the copy's last stable offset to reach `end`. Otherwise a failover, with the source
+    // down, could not tell whether the transactions below `end` were committed.
+    if (!isExact) return copy !== undefined && copy.stableOffset >= end;
+    if (held?.isReached === true && heldEnd === end) return true;
+    if (copy?.isChecked !== true || end < heldEnd || end > copy.endOffset) return false;
+    return end >= copy.compactedTo && (starts[partition] ?? 0) >= copy.skippedTo;
+  });
+}
+
+const joined = (moments: readonly Pending[]): MirroredStateChanges =>
+  new Map(moments.flatMap(({ changes }) => [...changes]));
+
+/** Halves a list of failover points. The state changes of each dropped point are merged into the next one. */
+const thinned = (pending: readonly Pending[]): Pending[] =>
+  pending.flatMap((one, at) => {
+    if (at % 2 === 0)
+      return { ...one, changes: joined(pending.slice(Math.max(at - 1, 0), at + 1)) };
+    return at === pending.length - 1 ? one : [];
+  });

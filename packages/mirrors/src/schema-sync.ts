@@ -1,0 +1,443 @@
+/**
+ * Copies the source's schema registry, keeping its schema ids. Each sync lists all versions, and
+ * then reads the subjects whose versions have changed. The list of versions shows neither settings
+ * nor soft deletions, so subjects are also reread round-robin. All subjects are reread after a
+ * change of the mirror, such as a promotion (which makes its topics writable).
+ */
+import { ApiError, messageOf } from '@relevo/base/errors';
+import type { Ports } from '@relevo/base/ports';
+import { NO_CLIENT } from '@relevo/base/thread-budget';
+import type { ThreadBudget } from '@relevo/base/thread-budget';
+import { METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
+import type { ClusterImage } from '@relevo/controller/image';
+import { followsSource, topicsOfMirror } from '@relevo/controller/parts/mirrors';
+import { replay } from '@relevo/controller/replay';
+import {
+  COPIED_BY_SETTING,
+  SUBJECT_SETTINGS,
+  mirrorOf,
+  settingsOf,
+  subjectNames,
+  schemasNamed,
+} from '@relevo/controller/schemas/lookups';
+import { invalidSchema } from '@relevo/controller/schemas/registry-error';
+import {
+  SCHEMA_ID_MAX,
+  isLocalSubject,
+  planSchemaChange,
+} from '@relevo/controller/schemas/schema-commands';
+import type { SubjectCopy } from '@relevo/controller/schemas/schema-commands';
+import type { RegistryGet } from '@relevo/domain/registry-get';
+import { contextOf, unqualifiedSubject } from '@relevo/domain/schema-contexts';
+import { DescribeConfigsApi } from '@relevo/kafka-protocol/gen/apis';
+import { describeConfigsRequest } from '@relevo/kafka-protocol/gen/describe-configs-request';
+import type { MirrorRegistry } from '@relevo/rpc/gen/client/mirrors';
+import {
+  RemoteRegistryError,
+  fetchSchemaIds,
+  readRegistry,
+  shadowedSubjects,
+  versionText,
+} from '@relevo/schema/remote-registry';
+import type { GetJson, RemoteRegistry, RemoteVersion } from '@relevo/schema/remote-registry';
+import type {
+  Access,
+  MirrorCallerFactory,
+  MirrorControllerCalls,
+  MetadataFreshness,
+  SchemaParser,
+} from './broker-services.ts';
+import { abridgedList, mirrorCaller, formatFinding } from './copy-support.ts';
+import type { MirrorFindings, MirrorLink } from './mirror-link.ts';
+import { otherTeamsResources } from './local-resources.ts';
+import { SourceError } from './source/source.ts';
+
+const SUBJECTS_PER_TURN = 8;
+const TURN_MS = 5_000;
+/** Limits the load on the source's registry: if rereading subjects takes 1 s, the next reread waits 9 s. */
+const TURN_GAP_FACTOR = 9;
+/** Schema ids that this cluster assigns are at least this far above those of the source. */
+const ID_GAP = 1_000_000;
+const ID_GAPS_MAX = 64;
+const TOPIC_RESOURCE = 2;
+const NO_CHANGE: SubjectCopy = {
+  schema: undefined,
+  version: 0,
+  deleted: false,
+  settings: new Map(),
+  lastId: 0,
+};
+
+export interface SchemaSyncDeps extends Pick<Ports, 'clock' | 'random'> {
+  readonly registryGet: RegistryGet | undefined;
+  readonly image: () => ClusterImage;
+  readonly freshness: MetadataFreshness;
+  readonly controller: MirrorControllerCalls;
+  readonly access: Access;
+  readonly callerFor: MirrorCallerFactory;
+  readonly schemaParser: SchemaParser;
+  readonly threadBudget: ThreadBudget;
+}
+
+interface Progress {
+  readonly changeId: string;
+  /**
+   * The source's subjects as they were last read. The one that was read longest ago comes first.
+   */
+  readonly subjects: Map<string, { readonly versions: string; readonly problems: Problem[] }>;
+  nextTurnMs: number;
+  /** The time that the last schema sync spent on reading and copying subjects, after it had listed them. */
+  subjectsMs?: number;
+}
+
+interface Problem {
+  readonly subject: string;
+  readonly text: string;
+  /** Whether the schema's id or version already means a different schema in this cluster. */
+  readonly isClash: boolean;
+  /** Whether the subject is left unchanged because it is another team's. It is reread once it no longer is. */
+  readonly isKept?: boolean;
+  /** The topic whose records would need the schema. It is absent if the problem is only a warning. */
+  readonly topic?: string;
+}
+
+export class SchemaSync {
+  readonly #deps: SchemaSyncDeps;
+  readonly #progress = new Map<string, Progress>();
+  /** For each mirror, the URL of its registry that has answered last. */
+  readonly #lastUrls = new Map<string, string>();
+
+  constructor(deps: SchemaSyncDeps) {
+    this.#deps = deps;
+  }
+
+  async check(link: MirrorLink, topics: ReadonlySet<string>): Promise<MirrorFindings> {
+    if (link.registry === undefined) {
+      const warning = 'if the source has schemas, they are copied only with --registry URL';
+      return { warnings: (await hasRegistry(link, topics)) ? [warning] : [], blockers: [] };
+    }
+    const remote = await this.#atAnyUrl(link.name, link.registry, (get) =>
+      readRegistry(get, () => true),
+    );
+    const { warnings, blockers } = findingsOf(await this.#apply(link, remote, topics), topics);
+    const last = highest(remote.versions.map(({ id }) => id));
+    const contexts = [...remote.defaults.keys()];
+    const taken = [...this.#deps.image().schemas.values()]
+      .flatMap((bucket) => [...bucket])
+      .filter(([, byContext]) => contexts.some((context) => byContext.has(context)))
+      .filter(([id]) => id > last && id < last + ID_GAP);
+    const more = [
+      ...formatFinding(
+        'the mirror stops when the source uses one of these schema ids, which are taken here',
+        taken.map(([id]) => String(id)),
+      ),
+      ...formatFinding('these parts of the registry are not copied', remote.unsupported),
+      ...abridgedList(shadowedSubjects(remote.versions)),
+    ];
+    return { warnings: [...warnings, ...more], blockers };
+  }
+
+  /**
+   * Copies what has changed in the source's registry, and returns warnings. Rejects if records may
+   * need a schema that is missing here.
+   */
+  async copy(link: MirrorLink): Promise<string[]> {
+    const image = this.#deps.image();
+    // A new feature level may allow schemas that could not be copied before.
+    const changeId = `${image.mirrors.get(link.name)?.changeId} ${levelOf(image.features, METADATA_VERSION)}`;
+    const last = this.#progress.get(link.name);
+    const progress: Progress =
+      last?.changeId === changeId ? last : { changeId, subjects: new Map(), nextTurnMs: 0 };
+    this.#progress.set(link.name, progress);
+    if (link.registry !== undefined)
+      await this.#atAnyUrl(link.name, link.registry, (get) => this.#round(link, get, progress));
+    // The mirror does not copy schemas. If it did earlier, remove its name from the subjects that
+    // it copied.
+    else
+      for (const subject of subjectNames(image).filter((one) => mirrorOf(image, one) === link.name))
+        await this.#commit(link, subject, {
+          ...NO_CHANGE,
+          settings: new Map([[COPIED_BY_SETTING, '']]),
+        });
+    const { warnings, blockers } = findingsOf(
+      [...progress.subjects.values()].flatMap(({ problems }) => problems),
+      new Set(
+        topicsOfMirror(image, link.name)
+          .filter(followsSource)
+          .map(({ name }) => name)
+          .filter(link.selectsTopic),
+      ),
+    );
+    if (blockers.length > 0) throw new SourceError(blockers.join('; '));
+    return [...warnings];
+  }
+
+  subjectsMsOf({ name }: MirrorLink): number {
+    return this.#progress.get(name)?.subjectsMs ?? 0;
+  }
+
+  /**
+   * Tries the registry's URLs in turn. All of `work` uses one URL, because the pages of a list
+   * from different servers need not fit together.
+   */
+  async #atAnyUrl<Result>(
+    mirror: string,
+    registry: MirrorRegistry,
+    work: (get: GetJson) => Promise<Result>,
+  ): Promise<Result> {
+    const last = this.#lastUrls.get(mirror);
+    const clients = [registry.url, ...registry.otherUrls]
+      .sort((a, b) => Number(b === last) - Number(a === last))
+      .map((url) => ({ url, get: this.#client({ ...registry, url }) }));
+    const failures: string[] = [];
+    for (const { url, get } of clients) {
+      try {
+        const result = await work(get).catch(asSourceError);
+        this.#lastUrls.set(mirror, url);
+        return result;
+      } catch (error) {
+        if (!(error instanceof SourceError)) throw error;
+        failures.push(error.message);
+      }
+    }
+    throw new SourceError(failures.join('; '));
+  }
+
+  async #round(link: MirrorLink, get: GetJson, progress: Progress): Promise<void> {
+    const { clock } = this.#deps;
+    const { subjects } = progress;
+    const beganMs = clock.monotonicMs();
+    const isTurn = beganMs >= progress.nextTurnMs;
+    progress.subjectsMs = 0;
+    const index = await fetchSchemaIds(get);
+    const listedMs = clock.monotonicMs();
+    for (const subject of subjects.keys())
+      if (index?.has(subject) === false) subjects.delete(subject);
+    const versionsOf = (subject: string): string => [...(index?.get(subject) ?? [])].join();
+    const { ownsSubject } = await otherTeamsResources(this.#deps.image(), link);
+    const due = new Set([
+      ...[...(index?.keys() ?? [])].filter(
+        (one) => subjects.get(one)?.versions !== versionsOf(one),
+      ),
+      ...[...subjects].flatMap(([one, { problems }]) =>
+        problems.some(({ isKept }) => isKept) && !ownsSubject(one) ? one : [],
+      ),
+      ...[...subjects.keys()].slice(0, isTurn ? SUBJECTS_PER_TURN : 0),
+    ]);
+    if (isTurn || due.size > 0 || index === undefined) {
+      const remote = await readRegistry(get, (subject) => due.has(subject) || !index?.has(subject));
+      const problems = await this.#apply(link, remote);
+      for (const subject of [...due, ...remote.subjects.keys()]) {
+        const own = problems.filter((one) => one.subject === subject);
+        subjects.delete(subject);
+        // A subject is normally reread when its versions at the source change. If its ids or
+        // versions conflict with local schemas, remember no versions, so that every sync rereads
+        // it. Such a conflict is fixed in this cluster, so no change at the source would trigger a
+        // retry.
+        const versions = own.some(({ isClash }) => isClash) ? '' : versionsOf(subject);
+        subjects.set(subject, { versions, problems: own });
+      }
+    }
+    const nowMs = clock.monotonicMs();
+    if (index !== undefined) progress.subjectsMs = nowMs - listedMs;
+    if (!isTurn) return;
+    const gapMs = TURN_GAP_FACTOR * (nowMs - beganMs);
+    progress.nextTurnMs = nowMs + Math.max(link.options.refreshMs || TURN_MS, gapMs);
+  }
+
+  /**
+   * Copies the schemas of `remote`, and returns the problems. Each change is first made on a
+   * scratch copy of the metadata, so a dry run finds what the controller would refuse. Giving
+   * `planned`, the topics that the mirror would have, makes it a dry run.
+   */
+  async #apply(
+    link: MirrorLink,
+    remote: RemoteRegistry,
+    planned?: ReadonlySet<string>,
+  ): Promise<Problem[]> {
+    const { freshness, image, schemaParser, threadBudget, random } = this.#deps;
+    await Promise.all([schemaParser.loadFormats(), freshness.untilCurrent()]);
+    let state = image();
+    const { ownsSubject } = await otherTeamsResources(state, link, planned);
+    const problems: Problem[] = [];
+    const changes: [string, SubjectCopy][] = [];
+    const plan = (subject: string, part: Partial<SubjectCopy>): void => {
+      const value = { ...NO_CHANGE, ...part };
+      const { records } = planSchemaChange(state, { subject, change: { case: 'copy', value } });
+      if (records.length === 0) return;
+      // Two sources may share one registry, so a subject that some mirror is copying takes changes.
+      if (ownsSubject(subject) && !isFollowed(state, subject)) {
+        const text = `subject ${subject} is this cluster's own, so it gets no versions or settings from the source; if mirrored records need those, set its mode to IMPORT here`;
+        problems.push({ subject, isClash: false, isKept: true, text });
+        return;
+      }
+      state = replay(state, records, state).image;
+      changes.push([subject, value]);
+    };
+    // Move this cluster's next schema id far above the source's ids, so that schemas registered
+    // here do not collide with mirrored ones. The distance is random, because the source may make
+    // such a jump too, for a mirror of its own.
+    const floor = highest(remote.versions.map(({ id }) => id)) + ID_GAP;
+    if (state.lastSchemaId < floor)
+      plan('', {
+        lastId: Math.min(
+          SCHEMA_ID_MAX,
+          ID_GAP * (Math.ceil(floor / ID_GAP) + 1 + Math.floor(random.float() * ID_GAPS_MAX)),
+        ),
+      });
+    for (const one of remote.versions) {
+      const { subject, version, deleted, id } = one;
+      if (isLocalSubject(state, subject)) continue;
+      try {
+        await threadBudget.step(NO_CLIENT, 'schema copy', () => {
+          const schema = this.#parse(state, one);
+          const settings = changedSettings(state, link, remote, subject);
+          plan(subject, { version, deleted, schema, settings });
+          if (schema?.unchecked) {
+            const text = `schema ${versionText(one)} is copied unchecked: ${schema.unchecked}`;
+            problems.push({ subject, isClash: false, text });
+          }
+        });
+      } catch (error) {
+        if (!(error instanceof ApiError)) throw error;
+        const isClash =
+          schemasNamed(state, id, contextOf(subject)).length > 0 ||
+          error.code === 'POLICY_VIOLATION';
+        // Schema contexts need all nodes upgraded. Until then, warn of such a schema but keep
+        // mirroring.
+        const isEarly = error.code === 'UNSUPPORTED_VERSION' && contextOf(subject) !== '';
+        problems.push({
+          ...(!isEarly && { topic: unqualifiedSubject(subject).replace(/-[^-]+$/, '') }),
+          subject,
+          isClash,
+          text: `schema ${versionText(one)} cannot be copied: ${error.message}`,
+        });
+      }
+    }
+    for (const [subject, value] of planned ? [] : changes) await this.#commit(link, subject, value);
+    return problems;
+  }
+
+  #parse(state: ClusterImage, remote: RemoteVersion): SubjectCopy['schema'] {
+    const { subject, id, version } = remote;
+    this.#deps.schemaParser.checkSubject(subject);
+    if (Math.min(id, version) < 1 || Math.max(id, version) > SCHEMA_ID_MAX)
+      throw invalidSchema(`its id and version must be from 1 to ${SCHEMA_ID_MAX}`);
+    return this.#deps.schemaParser.parse(state, remote);
+  }
+
+  async #commit(link: MirrorLink, subject: string, value: SubjectCopy): Promise<void> {
+    const { controller, access, callerFor } = this.#deps;
+    const outcome = controller
+      .alterSchemas({ subject, change: { case: 'copy', value } })
+      .then(({ isStale }) => {
+        if (isStale)
+          throw new ApiError('REQUEST_TIMED_OUT', `subject ${subject} was changed here meanwhile`);
+      });
+    await access.audited(
+      mirrorCaller(link, callerFor),
+      'copySchema',
+      { subject, ...value, schema: value.schema?.id },
+      outcome,
+    );
+  }
+
+  /**
+   * Returns a function that reads JSON from the source's registry. Its errors never quote the
+   * response body, or a user could read internal servers by giving their URL as the registry's.
+   */
+  #client({ url, tls, authorization }: MirrorRegistry): GetJson {
+    const { registryGet } = this.#deps;
+    if (registryGet === undefined)
+      throw new SourceError('this broker cannot read other registries');
+    if (!/^https?:\/\/[^@?#]+$/i.test(url) || !URL.canParse(url))
+      throw new ApiError(
+        'INVALID_REQUEST',
+        'give the URL of the registry without a login, such as https://registry.example.com:8081',
+      );
+    const { origin, pathname } = new URL(url);
+    const [ca, cert, key] = [tls?.ca, tls?.certificate, tls?.key].map((pem) => pem || undefined);
+    const common = { origin, authorization, ca, cert, key, skipsHostCheck: tls?.skipsHostCheck };
+    return async (route) => {
+      const path = pathname.replace(/\/$/, '') + route;
+      try {
+        const { status, text } = await registryGet({ ...common, path });
+        if (status === 200) return JSON.parse(text) as unknown;
+        if (status === 404) return undefined;
+        throw new Error(
+          `HTTP ${status}; check ${[401, 403].includes(status) ? 'the login and its rights' : 'the URL'}`,
+        );
+      } catch (error) {
+        const why = error instanceof SyntaxError ? 'the answer is not JSON' : messageOf(error);
+        throw new SourceError(`cannot read the registry at ${origin}${path}: ${why}`);
+      }
+    };
+  }
+}
+
+/**
+ * Returns the settings of a mirrored schema subject that must change here to match the source
+ * registry. Values that the subject inherits from the source's defaults are set on the subject
+ * itself, because a mirror does not change this cluster's defaults.
+ */
+function changedSettings(
+  state: ClusterImage,
+  link: MirrorLink,
+  { subjects, defaults }: RemoteRegistry,
+  subject: string,
+): Map<string, string> {
+  const changed = new Map<string, string>();
+  if (!isFollowed(state, subject) && mirrorOf(state, subject) !== link.name)
+    changed.set(COPIED_BY_SETTING, link.name);
+  for (const name of ['compatibility', 'normalize'] as const) {
+    const known: readonly string[] = SUBJECT_SETTINGS[name];
+    const value =
+      subjects.get(subject)?.[name] ||
+      defaults.get(contextOf(subject))?.[name] ||
+      SUBJECT_SETTINGS[name][0];
+    if (!known.includes(value)) throw invalidSchema(`its ${name} level is unknown`);
+    if (value !== settingsOf(state, subject)[name]) changed.set(name, value);
+  }
+  return changed;
+}
+
+/**
+ * Guesses whether the source has a schema registry: it has the topic `_schemas`, or it is a Relevo
+ * cluster, which always has one. Only Relevo's topics have `schema.id.required`.
+ */
+async function hasRegistry(
+  { source }: MirrorLink,
+  [resourceName = '']: ReadonlySet<string>,
+): Promise<boolean> {
+  if ((await source.metadata(['_schemas'])).topics.get('_schemas')?.error === 'NONE') return true;
+  const resources = [
+    { resourceType: TOPIC_RESOURCE, resourceName, configurationKeys: ['schema.id.required'] },
+  ];
+  const { results } = await source.call('any', DescribeConfigsApi, () =>
+    describeConfigsRequest({ resources }),
+  );
+  return results.some(({ configs }) => configs.length > 0);
+}
+
+const isFollowed = (state: ClusterImage, subject: string): boolean =>
+  topicsOfMirror(state, mirrorOf(state, subject)).some(followsSource);
+
+const highest = (ids: readonly number[]): number => ids.reduce((a, b) => Math.max(a, b), 0);
+
+/**
+ * Decides which schema problems block the mirror and which are warnings. Id or version conflicts
+ * always block. A schema that cannot be stored blocks only if its subject belongs to one of
+ * `topics`.
+ */
+function findingsOf(problems: readonly Problem[], topics: ReadonlySet<string>): MirrorFindings {
+  const [warnings, blockers]: [string[], string[]] = [[], []];
+  for (const { topic = '', text, isClash } of problems)
+    (isClash || topics.has(topic) ? blockers : warnings).push(text);
+  return { warnings: abridgedList(warnings), blockers: abridgedList(blockers) };
+}
+
+function asSourceError(error: unknown): never {
+  throw error instanceof RemoteRegistryError
+    ? new SourceError(`${error.message}: check the URL of the registry`)
+    : error;
+}

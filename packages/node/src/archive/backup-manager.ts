@@ -1,0 +1,452 @@
+/**
+ * The active controller's regular work in the object store: it makes restore points, lets them
+ * expire, and collects garbage.
+ */
+import {
+  isCompletePoint,
+  restorePointSortKey,
+  unreadablePointSummary,
+} from '@relevo/archive/restore-point-catalog';
+import type { RestorePointHead, RestorePointSummary } from '@relevo/archive/restore-point-catalog';
+import { collectGarbage } from '@relevo/archive/garbage-collection';
+import type { GarbageCollectionResult } from '@relevo/archive/garbage-collection';
+import { pointsFolder, randomHex } from '@relevo/archive/keys';
+import { storeUnavailableError, undefinedIfLost } from '@relevo/archive/archive-objects';
+import { defined } from '@relevo/base/assert';
+import { withConnectLatency } from '@relevo/base/connect-latency';
+import { ApiError } from '@relevo/base/errors';
+import { uuid } from '@relevo/base/ids';
+import { StoreError } from '@relevo/base/object-store';
+import type { Counter, Measured, TimerHandle } from '@relevo/base/ports';
+import { Semaphore } from '@relevo/base/semaphore';
+import { sleep } from '@relevo/base/sleep';
+import {
+  ARCHIVE_LEVEL,
+  METADATA_VERSION,
+  supportsStoreUpkeep,
+  levelOf,
+} from '@relevo/controller/cluster/features';
+import type { ClusterImage } from '@relevo/controller/image';
+import type { ArchiveChange, PointChange } from '@relevo/controller/parts/archive';
+import { expiredRestorePoints } from '@relevo/controller/archive/point-expiry';
+import type { ArchiveDeps } from './archive-deps.ts';
+import { ArchiveTasks, ageOf } from './archive-tasks.ts';
+import type { ArchiveTask } from './archive-tasks.ts';
+import { makeRestorePoint } from './make-restore-point.ts';
+import type { RestorePointRequest } from './make-restore-point.ts';
+import { lastCompletePoint, partialPointWarnings } from './partial-points.ts';
+import { RestorePointAges } from './restore-point-ages.ts';
+import { RestorePointQueue } from './restore-point-queue.ts';
+import { ObjectStoreHealth } from './object-store-health.ts';
+import { StoreErasureBlockers } from './store-erasure-blockers.ts';
+
+const TICK_MS = 100;
+/** How long the controller keeps trying to make a backup that a user has requested. */
+const REQUEST_MS = 15_000;
+const REQUEST_RETRY_MS = 250;
+/** Limit for the expired backups deleted in one run, because no new backup can be made during that run. */
+const EXPIRED_PER_TURN = 20;
+/** If backups have been failing for this long, the next may omit the newest records of leaderless partitions. */
+const PARTIAL_AFTER_MS = 10_000;
+
+export class BackupManager {
+  /**
+   * A mutex for backups, restores and the start of a garbage collection in the object store. A
+   * backup or restore would fail if a garbage collection started while it was running.
+   */
+  readonly mutex: Semaphore = new Semaphore(1);
+  readonly health: ObjectStoreHealth;
+  readonly #deps: ArchiveDeps;
+  readonly #collections = new Semaphore(1);
+  readonly #requests = new RestorePointQueue(this.mutex, (allowPartial) =>
+    this.#makeRestorePoint({ isRequested: true, allowPartial }),
+  );
+  readonly #ages: RestorePointAges;
+  readonly #holds: StoreErasureBlockers;
+  readonly #tasks: ArchiveTasks;
+  /**
+   * The object store's error for each expired restore point that it refused to delete, by the
+   * point's id. The next garbage collection clears this map, so that the deletions are retried.
+   */
+  readonly #undeletable = new Map<string, string>();
+  readonly #failures: Counter;
+  /**
+   * The last restore point that this node has added to the object store's catalog. It starts
+   * undefined, so that a new controller adds the latest point again, in case its predecessor
+   * crashed before that.
+   */
+  #published: RestorePointSummary | undefined;
+  /** The `restorePointSortKey` that point. */
+  #publishedOrderMs = 0;
+  /**
+   * The wall-clock time at which this node became responsible for making periodic restore points;
+   * undefined while it is not.
+   */
+  #expectedMs: number | undefined;
+  /** Since when attempts to make a complete restore point have been failing, on the monotonic clock. */
+  #failingSinceMs: number | undefined;
+  #isSwept = true;
+  #keptFor: string | undefined;
+  #timer: TimerHandle | undefined;
+
+  constructor(deps: ArchiveDeps) {
+    this.#deps = deps;
+    const { metrics, image, controller } = deps;
+    this.health = new ObjectStoreHealth(deps);
+    this.#ages = new RestorePointAges(deps);
+    this.#holds = new StoreErasureBlockers(deps, this.#ages);
+    const tasks: ArchiveTask[] = [
+      { what: 'reach the store', isDue: () => !image().archive, run: () => this.open() },
+      {
+        what: 'make a restore point',
+        isDue: () => this.#isPointDue,
+        run: () =>
+          this.mutex.run(() => this.#makeRestorePoint({ isRequested: false, allowPartial: true })),
+      },
+      {
+        what: 'update the list of restore points',
+        isDue: () => this.#expired().length > 0 || this.#unpublished !== undefined,
+        run: () => this.mutex.run(() => this.#updateList()),
+      },
+      { what: 'collect garbage', isDue: () => this.#isRoundDue, run: () => this.collect() },
+    ];
+    this.#tasks = new ArchiveTasks(
+      [...tasks, ...this.health.tasks, this.#holds.task, this.#ages.task],
+      deps,
+    );
+    this.#failures = metrics.counter(
+      'relevo_backup_failures_total',
+      'Attempts at a restore point that have failed.',
+    );
+    const measure = (name: string, help: string, read: () => number | undefined): void =>
+      metrics.measure(
+        name,
+        `${help} Only on the active controller of a cluster with a store.`,
+        (): Measured[] => {
+          const value = controller.isActive() && deps.objects.location ? read() : undefined;
+          return value === undefined ? [] : [{ value }];
+        },
+      );
+    measure('relevo_backup_points', 'Restore points of this cluster.', () => image().points.size);
+    measure(
+      'relevo_backup_interval_seconds',
+      '`backup.interval.ms`.',
+      () => this.#intervalMs / 1000,
+    );
+    measure(
+      'relevo_backup_last_point_age_seconds',
+      'The age of the last restore point, while regular ones are expected.',
+      () =>
+        this.#expectedMs && ageOf(this.#deps, this.lastComplete?.timeMs ?? this.#expectedMs) / 1000,
+    );
+  }
+
+  get last(): PointChange | undefined {
+    return [...this.#deps.image().points.values()].at(-1);
+  }
+
+  get lastComplete(): PointChange | undefined {
+    return lastCompletePoint(this.#deps);
+  }
+
+  get problems(): string[] {
+    return [
+      ...this.#tasks.problems,
+      ...this.health.problems,
+      ...this.#holds.problems,
+      ...(this.#published && this.last?.isPartial ? partialPointWarnings(this.#published) : []),
+      ...(this.#keptFor ? [`the last collection has left garbage: ${this.#keptFor}`] : []),
+      ...[...this.#undeletable.values()]
+        .slice(0, 1)
+        .map((why) => `an expired restore point stays: ${why}`),
+    ];
+  }
+
+  start(): void {
+    if (this.#deps.objects.location !== '') this.#tick();
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+    this.health.forget();
+  }
+
+  /** Gives the cluster its folder in the object store, unless it has one. */
+  async open(): Promise<ArchiveChange> {
+    const { image } = this.#deps;
+    return image().archive ?? this.mutex.run(async () => image().archive ?? this.#newGeneration());
+  }
+
+  reset(dropsRemoteParts: boolean): Promise<ArchiveChange> {
+    const { image, catalog } = this.#deps;
+    return this.mutex.run(async () => {
+      const { archive: former, clusterId = '' } = image();
+      const next = await this.#newGeneration(dropsRemoteParts);
+      // Make sure that the object store's catalog lists the folder that the cluster used before
+      // this reset, so that an operator can find and delete it. If the store was wiped, the catalog
+      // entry is gone, but leaders may have uploaded more objects to that folder since.
+      if (former !== undefined) await catalog.register(former.generation, clusterId);
+      return next;
+    });
+  }
+
+  async requestPoint(allowPartial: boolean): Promise<RestorePointHead> {
+    const { clock, timers } = this.#deps;
+    for (const endMs = clock.monotonicMs() + REQUEST_MS; ;) {
+      try {
+        return await this.#requests.next(allowPartial);
+      } catch (error) {
+        if (!(error instanceof ApiError) || error.code !== 'ARCHIVE_UNAVAILABLE') throw error;
+        if (clock.monotonicMs() > endMs)
+          throw storeUnavailableError(`no restore point was made: ${error.message}`);
+      }
+      await sleep(timers, REQUEST_RETRY_MS);
+    }
+  }
+
+  /**
+   * Runs a round of garbage collection, which deletes unreferenced objects from the object store.
+   * `erased` lists topics whose records must be removed at once. See `collectGarbage`.
+   */
+  collect(erased?: readonly string[]): Promise<GarbageCollectionResult> {
+    const { logger } = this.#deps;
+    return this.#collections.run(async () => {
+      const { image, strays } = await this.mutex.run(() => this.#beginRound(erased !== undefined));
+      const roots = {
+        ...defined(image.archive, 'the archive of a round'),
+        pointers: [...image.pointers.values()].flatMap((ofTopic) => [...ofTopic.values()]),
+        points: [...image.points.values()].map(({ head }) => head),
+        strays,
+        purged: image.deletedTopics,
+        hasTopic: (topicId: string): boolean => image.storedTopics.has(uuid(topicId)),
+        erasesInPlace: !supportsStoreUpkeep(image),
+      };
+      const collected = await collectGarbage(this.#deps, roots, erased).catch((error: unknown) => {
+        this.#isSwept = false;
+        throw error;
+      });
+      this.#isSwept = true;
+      this.#undeletable.clear();
+      this.#keptFor = collected.problem;
+      this.#holds.invalidate();
+      logger.info('collected garbage in the store', {
+        round: roots.round,
+        deleted: collected.deleted,
+      });
+      return collected;
+    });
+  }
+
+  readonly #tick = (): void => {
+    const { timers, clock, controller, image } = this.#deps;
+    this.#timer = timers.after(TICK_MS, this.#tick);
+    const isOn =
+      controller.isActive() && levelOf(image().features, METADATA_VERSION) >= ARCHIVE_LEVEL;
+    // Do not back up a cluster that has no topics yet. It may be about to be restored, and its
+    // empty backups could be mistaken for the real ones in the same object store.
+    const isExpected =
+      isOn && this.#intervalMs > 0 && (image().points.size > 0 || hasTopics(image()));
+    this.#expectedMs = isExpected ? (this.#expectedMs ?? clock.wallMs()) : undefined;
+    if (!isOn) {
+      this.health.forget();
+      this.#holds.invalidate();
+      this.#failingSinceMs = undefined;
+    }
+    this.#tasks.review(isOn);
+  };
+
+  get #intervalMs(): number {
+    return this.#deps.settings.current['backup.interval.ms'];
+  }
+
+  get #isPointDue(): boolean {
+    if (this.#expectedMs === undefined || !this.#deps.image().archive) return false;
+    return ageOf(this.#deps, this.last?.timeMs ?? -Infinity) >= this.#intervalMs;
+  }
+
+  get #isRoundDue(): boolean {
+    return this.#deps.image().archive !== undefined && (!this.#isSwept || this.#isRoundOver);
+  }
+
+  get #isRoundOver(): boolean {
+    const { image, settings } = this.#deps;
+    return (
+      ageOf(this.#deps, image().archive?.roundMs ?? 0) >= settings.current['archive.gc.interval.ms']
+    );
+  }
+
+  get #unpublished(): PointChange | undefined {
+    const { last } = this;
+    return last?.id === this.#published?.id ? undefined : last;
+  }
+
+  #expired(): PointChange[] {
+    const { expiry, settings } = this.#deps;
+    const points = this.#ages.points();
+    return expiredRestorePoints(
+      points,
+      expiry.nowMs(),
+      settings.current['backup.retention.ms'],
+    ).filter(({ id }) => !this.#undeletable.has(id));
+  }
+
+  async #newGeneration(dropsRemoteParts = false): Promise<ArchiveChange> {
+    const { image, clock, random, catalog, controller, logger, objects } = this.#deps;
+    const { archive: scope, clusterId = '' } = image();
+    const generation = randomHex(random, 8);
+    await catalog.register(generation, clusterId);
+    const record: ArchiveChange = {
+      kind: 'archiveChange',
+      restoredFrom: '',
+      pausedUntilMs: 0,
+      versionBase: 0,
+      firstProducerSerial: 0,
+      ...scope,
+      generation,
+      round: 0,
+      roundMs: clock.wallMs(),
+    };
+    await controller.execute({ kind: 'changeArchive', scope, record, dropsRemoteParts });
+    this.#keptFor = undefined;
+    this.#undeletable.clear();
+    logger.info('the cluster has a new folder in the store', {
+      store: objects.location,
+      generation,
+    });
+    return record;
+  }
+
+  /**
+   * Returns the cluster's archive metadata. Rejects if this node is not the active controller, or
+   * if the configured object store does not have this cluster's folder.
+   */
+  async #checked(): Promise<ArchiveChange> {
+    const { controller, catalog, image } = this.#deps;
+    await controller.confirmed();
+    const archive = defined(image().archive, 'an opened archive');
+    await catalog.checkRegistered(archive.generation);
+    return archive;
+  }
+
+  /** Call it within `mutex`. */
+  async #makeRestorePoint(wish: RestorePointRequest): Promise<RestorePointHead> {
+    const nowMs = this.#deps.clock.monotonicMs();
+    const failingMs = nowMs - (this.#failingSinceMs ?? nowMs);
+    const allowPartial =
+      wish.allowPartial &&
+      supportsStoreUpkeep(this.#deps.image()) &&
+      failingMs >= withConnectLatency(this.#deps, PARTIAL_AFTER_MS);
+    try {
+      await this.#checked();
+      await this.#publishLast();
+      const head = await makeRestorePoint(
+        this.#deps,
+        { ...wish, allowPartial },
+        this.#publishedOrderMs,
+      );
+      if (isCompletePoint(head)) this.#failingSinceMs = undefined;
+      await this.#deps.catalog.publish(head);
+      this.#published = head.point;
+      this.#publishedOrderMs = restorePointSortKey(head);
+      return head;
+    } catch (error) {
+      this.#failingSinceMs ??= nowMs;
+      this.#failures.add(1);
+      throw error;
+    }
+  }
+
+  async #publishLast(): Promise<void> {
+    const { catalog } = this.#deps;
+    const last = this.#unpublished;
+    if (last === undefined) return;
+    // If the previous backup is damaged, skip it: throwing would prevent all further backups.
+    const head = await undefinedIfLost(catalog.headAt(last.head));
+    if (head !== undefined) await catalog.publishOnce(head);
+    this.#published = head?.point ?? unreadablePointSummary(last.id);
+    this.#publishedOrderMs = head ? restorePointSortKey(head) : last.timeMs;
+  }
+
+  /**
+   * Adds the latest restore point to the object store's catalog, and removes expired ones. A point
+   * leaves the catalog before the cluster metadata, so that a listed point is never
+   * garbage-collected.
+   */
+  async #updateList(): Promise<void> {
+    const { controller } = this.#deps;
+    if (this.#unpublished === undefined && this.#expired().length === 0) return;
+    const scope = await this.#checked();
+    await this.#publishLast();
+    for (const point of this.#expired().slice(0, EXPIRED_PER_TURN)) {
+      if (!(await this.#unpublish(scope.generation, point.id))) continue;
+      await controller.execute({
+        kind: 'changeArchive',
+        scope,
+        record: { ...point, removed: true },
+      });
+    }
+  }
+
+  /** Unpublishes a restore point. Returns false if the object store refuses, for example due to an object lock. */
+  async #unpublish(generation: string, id: string): Promise<boolean> {
+    try {
+      await this.#deps.catalog.unpublish(generation, id);
+      return true;
+    } catch (error) {
+      if (!(error instanceof StoreError) || error.code !== 'REFUSED') throw error;
+      this.#undeletable.set(id, error.message);
+      return false;
+    }
+  }
+
+  /**
+   * Begins a garbage collection in the object store, and increments the round number in the
+   * metadata. Retrying a failed collection keeps the number: an upload that began two rounds ago is
+   * refused, so frequent increments would keep slow uploads from ever succeeding.
+   */
+  async #beginRound(
+    isForced: boolean,
+  ): Promise<{ image: ClusterImage; strays: RestorePointHead[] }> {
+    const { controller, clock, image } = this.#deps;
+    const scope = await this.#checked();
+    const strays = await this.#orphanedPoints(scope.generation);
+    const next =
+      isForced || this.#isRoundOver ? { round: scope.round + 1, roundMs: clock.wallMs() } : {};
+    await controller.execute({ kind: 'changeArchive', scope, record: { ...scope, ...next } });
+    return { image: image(), strays };
+  }
+
+  /**
+   * Returns the restore points that are in this cluster's folder of the object store, but not in
+   * the cluster's metadata. They were made by a second cluster that was started from a copy of the
+   * disks, or before the disks were rolled back. Such points are kept until they expire.
+   */
+  async #orphanedPoints(generation: string): Promise<RestorePointHead[]> {
+    const { objects, catalog, controller, image, settings } = this.#deps;
+    const { 'backup.retention.ms': retentionMs, 'archive.gc.interval.ms': roundMs } =
+      settings.current;
+    const ids = await objects.names(pointsFolder(generation));
+    await controller.confirmed();
+    const { points } = image();
+    const strays: RestorePointHead[] = [];
+    for (const id of ids.filter((one) => !points.has(one))) {
+      const head = await undefinedIfLost(catalog.published(generation, id));
+      if (head === undefined) continue;
+      const ageMs = ageOf(this.#deps, head.point.timeMs);
+      if (ageMs < roundMs) {
+        throw storeUnavailableError(
+          `another cluster has put the point ${id} into the folder ${generation}, so nothing is deleted there: stop ` +
+            'the one that was started from a copy of the disks, or run "relevo backup reset" on it',
+        );
+      }
+      const isKept = ageMs < retentionMs || this.#deps.expiry.pause() !== undefined;
+      if (isKept || !(await this.#unpublish(generation, id))) strays.push(head);
+    }
+    return strays;
+  }
+}
+
+function hasTopics({ topicsById }: ClusterImage): boolean {
+  for (const { internal } of topicsById.values()) if (!internal) return true;
+  return false;
+}

@@ -1,0 +1,185 @@
+/**
+ * Makes one restore point (a backup of the cluster). All brokers briefly freeze their high
+ * watermarks while the controller captures the cluster metadata. The brokers then upload their
+ * records. Finally the controller writes the point's root object, and records it in the metadata
+ * log.
+ *
+ * Because all partitions are captured at the same instant, a restore can complete the transactions
+ * that were committing, and abort the others. A deposed controller fails at the last step.
+ */
+import type { RestorePointHead } from '@relevo/archive/restore-point-catalog';
+import { metadataFolder, newRestorePointId, uniqueObjectKey } from '@relevo/archive/keys';
+import { totalEntryBytes } from '@relevo/archive/manifest';
+import { ObjectBuilder, storeUnavailableError } from '@relevo/archive/archive-objects';
+import { defined } from '@relevo/base/assert';
+import { withConnectLatency } from '@relevo/base/connect-latency';
+import { messageOf } from '@relevo/base/errors';
+import { NO_BROKER } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import { settledWallMs } from '@relevo/base/ports';
+import type { Method } from '@relevo/base/ports';
+import type { ClusterImage } from '@relevo/controller/image';
+import { redactedMirrors } from '@relevo/mirrors/mirror-definitions';
+import { ArchiveBrokerService as methods } from '@relevo/rpc/gen/cluster/archive';
+import type { PointStep, UploadedPoint } from '@relevo/rpc/gen/cluster/archive';
+import {
+  PartitionBackupsCodec,
+  PointHeadCodec,
+  PointTopicsCodec,
+} from '@relevo/rpc/gen/cluster/archive-objects';
+import type { PartitionBackup } from '@relevo/rpc/gen/cluster/archive-objects';
+import { encodeSnapshot } from '../metadata/record-codec.ts';
+import type { ArchiveDeps } from './archive-deps.ts';
+import { stalePartitionBackups } from './partial-points.ts';
+import { currentRetentionLimits } from './retention-limits.ts';
+
+const PREPARE_MS = 30_000;
+const HOLD_MS = 1000;
+/**
+ * How long the brokers may take to upload a restore point. A large cluster's first restore point
+ * may exceed this, but what was uploaded is kept, and the next attempt continues from there.
+ */
+const UPLOAD_MS = 600_000;
+
+export interface RestorePointRequest {
+  readonly isRequested: boolean;
+  /** Whether the restore point may lack the newest records of partitions that have no working leader. */
+  readonly allowPartial: boolean;
+}
+
+interface Cut {
+  readonly image: ClusterImage;
+  readonly timeMs: number;
+  readonly uploads: readonly UploadedPoint[];
+}
+
+/**
+ * Makes a restore point (a backup of the cluster), and records it in the metadata log. Returns its
+ * description, which the caller must add to the object store's catalog. `afterMs` is the
+ * `restorePointSortKey` the point before.
+ */
+export async function makeRestorePoint(
+  deps: ArchiveDeps,
+  { isRequested, allowPartial }: RestorePointRequest,
+  afterMs: number,
+): Promise<RestorePointHead> {
+  const { clock, random, crc32c, objects, controller, archiveCipher: cipher } = deps;
+  const scope = defined(deps.image().archive, 'the archive of a point');
+  const retentionLimits = await currentRetentionLimits(deps);
+  const id = newRestorePointId(await settledWallMs(clock), random);
+  const { image, timeMs, uploads } = await cut(deps, id, allowPartial);
+  const lists = uploads.flatMap(({ partitions }) => partitions ?? []);
+  const stale = allowPartial
+    ? await stalePartitionBackups(deps, image, lists)
+    : new Map<string, PartitionBackup>();
+
+  const { generation } = scope;
+  const object = new ObjectBuilder(
+    uniqueObjectKey(metadataFolder(generation) + id, scope, random),
+    crc32c,
+  );
+  const mirrors = cipher === undefined ? redactedMirrors(image) : image.mirrors;
+  const snapshot = encodeSnapshot({ ...image, mirrors, points: new Map(), pointers: new Map() });
+  const all = [...image.topicsById.values()];
+  const topics = all.filter(({ internal }) => !internal);
+  const names = new Map(all.map((topic) => [topic.id, topic.name]));
+  if (stale.size > 0)
+    lists.push(object.add(PartitionBackupsCodec.encode({ partitions: [...stale.values()] })));
+  const head: RestorePointHead = {
+    point: {
+      id,
+      timeMs,
+      generation,
+      isRequested,
+      clusterId: image.clusterId ?? '',
+      isEncrypted: cipher !== undefined,
+      topics: topics.length,
+      partitions: topics.reduce((sum, { partitions }) => sum + partitions.length, 0),
+      bytes: [...stale.values()].reduce(
+        (sum, one) => sum + one.manifestBytes + totalEntryBytes(one.tail),
+        totalEntryBytes(uploads),
+      ),
+      stalePartitions: [...stale.keys()],
+    },
+    orderMs: timeMs > afterMs ? 0 : afterMs + 1,
+    retentionLimits,
+    metadata: object.add(cipher?.encrypt(snapshot) ?? snapshot),
+    topics: object.add(PointTopicsCodec.encode({ names })),
+    partitions: lists,
+  };
+  const extent = object.add(PointHeadCodec.encode(head));
+  await objects.put(object);
+  await controller.execute({
+    kind: 'changeArchive',
+    scope,
+    record: {
+      kind: 'pointChange',
+      id,
+      timeMs,
+      countedMs: 0,
+      isRequested,
+      isPartial: stale.size > 0,
+      head: extent,
+      removed: false,
+    },
+  });
+  return head;
+}
+
+async function cut(deps: ArchiveDeps, pointId: string, allowPartial: boolean): Promise<Cut> {
+  const { brokerCalls, clock, image: current } = deps;
+  const before = current();
+  const brokers = leadersOf(before, allowPartial);
+  const step = { pointId, metadataIndex: before.index, allowPartial };
+  const askAll = <Answer>(
+    method: Method<PointStep, Answer, 'unary'>,
+    deadlineMs: number,
+  ): Promise<Answer[]> =>
+    Promise.all(
+      brokers.map((id) =>
+        brokerCalls
+          .call(id, method, step, withConnectLatency(deps, deadlineMs))
+          .catch((error: unknown) => {
+            throw storeUnavailableError(`broker ${id}: ${messageOf(error)}`);
+          }),
+      ),
+    );
+  try {
+    await askAll(methods.preparePoint, PREPARE_MS);
+    const timeMs = await settledWallMs(clock);
+    await askAll(methods.holdWatermarks, HOLD_MS);
+    const image = current();
+    // Give up if a partition's leader has changed since the backup began. Each broker backs up the
+    // partitions that it leads, so this partition might be backed up twice or not at all.
+    if (!hasSameLeaders(before, image))
+      throw storeUnavailableError('leaders have changed meanwhile');
+    // Give up if a topic was deleted since the backup began. The backup would contain its records
+    // but not its name, so a later request to erase the topic's records would not find them.
+    if (image.topicsById.size < before.topicsById.size)
+      throw storeUnavailableError('a topic was deleted meanwhile');
+    return { image, timeMs, uploads: await askAll(methods.uploadPoint, UPLOAD_MS) };
+  } catch (error) {
+    // Cancel the backup on all brokers. If that fails, they unfreeze their high watermarks by
+    // themselves.
+    askAll(methods.cancelPoint, HOLD_MS).catch(() => undefined);
+    throw error;
+  }
+}
+
+function leadersOf({ topicsById }: ClusterImage, allowPartial: boolean): BrokerId[] {
+  const leaders = new Set<BrokerId>();
+  for (const { name, partitions } of topicsById.values()) {
+    for (const [number, { leader }] of partitions.entries()) {
+      if (leader !== NO_BROKER) leaders.add(leader);
+      else if (!allowPartial) throw storeUnavailableError(`${name}-${number} has no leader`);
+    }
+  }
+  return [...leaders];
+}
+
+const hasSameLeaders = (before: ClusterImage, after: ClusterImage): boolean =>
+  before.topicsById === after.topicsById ||
+  [...after.topicsById.values()].every(({ id, partitions }) => {
+    const known = before.topicsById.get(id)?.partitions;
+    return partitions.every(({ leaderEpoch }, at) => leaderEpoch === known?.[at]?.leaderEpoch);
+  });

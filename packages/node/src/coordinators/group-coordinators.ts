@@ -1,0 +1,293 @@
+/** The coordinators of groups, with their state in `__consumer_offsets`. */
+import { ApiError, messageOf } from '@relevo/base/errors';
+import { NO_BROKER } from '@relevo/base/ids';
+import type { BrokerId } from '@relevo/base/ids';
+import type { Route } from '@relevo/base/ports';
+import {
+  GROUPS_LEVEL,
+  METADATA_VERSION,
+  UNDO_LEVEL,
+  levelOf,
+} from '@relevo/controller/cluster/features';
+import type { MetadataDelta } from '@relevo/controller/replay';
+import type {
+  CommittedOffset,
+  FetchOffsets,
+  GroupCalls,
+  HeartbeatNowNotice,
+  GroupSummary,
+  MemberInEpoch,
+  OffsetCopyRound,
+  RenewalAnswers,
+} from '@relevo/coordination/groups/group-calls';
+import type { GroupRequest, GroupResponse } from '@relevo/coordination/groups/group-shard';
+import { checkGroupId, checkOffsetsGroupId } from '@relevo/coordination/groups/heartbeat-checks';
+import { isShareCall } from '@relevo/coordination/groups/share-calls';
+import type { Shard, ShardProducer } from '@relevo/coordination/shard';
+import type { TransactionMarker } from '@relevo/replicas/partition-io';
+import type { MetadataFreshness } from '../lifecycle/metadata-freshness.ts';
+import type { BrokerCall } from '../peers/broker-calls.ts';
+import { CALL_GROUP, GROUP_SHARD_CALL, LIST_GROUPS } from '../peers/calls/groups.ts';
+import type {
+  ForwardedGroupCall,
+  ForwardedGroupRequest,
+  ForwardedGroupResponse,
+} from '../peers/calls/groups.ts';
+import {
+  legacyGroupCall,
+  legacyGroupList,
+  legacyGroupRoutes,
+} from '../peers/legacy-group-calls.ts';
+import { checkShareGroupsSupported } from './share-level.ts';
+import type { ShareGroupSupportDeps } from './share-level.ts';
+import { Coordinators } from './coordinators.ts';
+import type { CoordinatorsDeps, LocalCallOptions, LocatedCoordinator } from './coordinators.ts';
+import { offsetsOfCoordinators } from './min-offset-sender.ts';
+import type { CoordinatorOffsets } from './min-offset-sender.ts';
+import type { SingleGroupCallKind, GroupCoordinatorAccess, ListedGroups } from './group-host.ts';
+import { TxnOffsetCommitGuards } from './marker-guards.ts';
+import type { TxnOffsetCommitGuard } from './marker-guards.ts';
+
+/** The estimated memory of each offset in a commit that waits for the coordinator's answer. */
+const OFFSET_BYTES = 200;
+const APPEND_ROUND_MS = 10;
+/**
+ * How long each broker may take to list its groups. One that hangs must not hold up the whole list.
+ */
+const LIST_DEADLINE_MS = 3_000;
+
+export interface GroupCoordinatorsDeps extends ShareGroupSupportDeps, CoordinatorsDeps {
+  readonly freshness: Pick<MetadataFreshness, 'isCurrent' | 'untilCurrent'>;
+  readonly newShard: () => Shard<GroupRequest, GroupResponse, HeartbeatNowNotice>;
+  readonly committed: (offsets: readonly CommittedOffset[]) => void;
+}
+
+export interface GroupCoordinatorsOptions {
+  readonly brokerId: BrokerId;
+  /** The number of partitions that `__consumer_offsets` is created with. */
+  readonly partitions: number;
+  readonly replicationFactor: number;
+  readonly segmentBytes: number;
+}
+
+export interface GroupEvents {
+  notify(notice: HeartbeatNowNotice): void;
+  /**
+   * Called when this broker stops coordinating the groups of this partition of
+   * `__consumer_offsets`.
+   */
+  lost(partition: number): void;
+}
+
+export class GroupCoordinators implements GroupCoordinatorAccess {
+  readonly #deps: GroupCoordinatorsDeps;
+  readonly #coordinators: Coordinators<GroupCalls, HeartbeatNowNotice>;
+  readonly #guards: TxnOffsetCommitGuards;
+  readonly #watchers = new Set<GroupEvents>();
+  readonly #callAt: BrokerCall<ForwardedGroupRequest, ForwardedGroupResponse>;
+  readonly #listAt: BrokerCall<undefined, readonly GroupSummary[]>;
+
+  constructor(deps: GroupCoordinatorsDeps, options: GroupCoordinatorsOptions) {
+    this.#deps = deps;
+    this.#guards = new TxnOffsetCommitGuards(deps.partitions);
+    this.#coordinators = new Coordinators<GroupCalls, HeartbeatNowNotice>(deps, {
+      ...options,
+      call: GROUP_SHARD_CALL,
+      appendRoundMs: APPEND_ROUND_MS,
+      level: GROUPS_LEVEL,
+      names: {
+        feature: 'groups',
+        key: 'group',
+        replicationSetting: 'offsets.topic.replication.factor',
+      },
+      sizeOf: (call) => offsetsIn(call).length * OFFSET_BYTES,
+      newShard: deps.newShard,
+      notify: (notice) => {
+        for (const watcher of this.#watchers) watcher.notify(notice);
+      },
+      lost: (partition) => {
+        for (const watcher of this.#watchers) watcher.lost(partition);
+      },
+    });
+    const { brokerCalls: calls } = deps;
+    this.#callAt = calls.define(CALL_GROUP, ({ kind, request }) => this.callHere(kind, request), {
+      older: legacyGroupCall(calls),
+    });
+    this.#listAt = calls.define(LIST_GROUPS, () => this.listHere(), {
+      older: legacyGroupList(calls),
+    });
+  }
+
+  routes(): Route[] {
+    return legacyGroupRoutes(
+      ({ kind, request }) => this.callHere(kind, request),
+      () => this.listHere(),
+    );
+  }
+
+  /**
+   * Subscribes to events of this broker's group coordinators, such as a member getting a new
+   * assignment, or groups moving to another broker's coordinator.
+   */
+  watch(watcher: GroupEvents): void {
+    this.#watchers.add(watcher);
+  }
+
+  imageChanged(delta: MetadataDelta): void {
+    this.#coordinators.imageChanged(delta);
+  }
+
+  rightsChanged(): void {
+    this.#coordinators.rightsChanged();
+  }
+
+  stop(): void {
+    this.#coordinators.stop();
+  }
+
+  async locate(group: string): Promise<LocatedCoordinator> {
+    checkOffsetsGroupId(group);
+    return this.#coordinators.locate(group);
+  }
+
+  /** The partition of `__consumer_offsets` that has the state of the group. */
+  partitionOf(group: string): number | undefined {
+    return this.#coordinators.partitionOf(group);
+  }
+
+  async callHere<Kind extends SingleGroupCallKind>(
+    kind: Kind,
+    request: GroupCalls[Kind][0],
+    options?: LocalCallOptions,
+  ): Promise<GroupCalls[Kind][1]> {
+    if (isShareCall(kind)) checkShareGroupsSupported(this.#deps);
+    // The cast is safe, because `GroupCalls` pairs each kind with its request.
+    const call = { kind, request } as GroupRequest;
+    const mayBeStale =
+      (call.kind === 'fetchOffsets' && this.#mayMissRestore(call.request)) ||
+      (call.kind === 'commitOffsets' && this.#mayMissNewPartition(call.request));
+    if (mayBeStale) {
+      await this.#deps.freshness.untilCurrent().catch((error: unknown) => {
+        throw new ApiError('COORDINATOR_LOAD_IN_PROGRESS', messageOf(error), { cause: error });
+      });
+    }
+    const offsets = offsetsIn(call);
+    try {
+      const response = await this.#coordinators.callHere(request.group, kind, request, options);
+      if (offsets.length > 0) this.#deps.committed(offsets);
+      return response;
+    } catch (error) {
+      const isTooLarge = error instanceof ApiError && error.code === 'MESSAGE_TOO_LARGE';
+      if (!isTooLarge || offsets.length === 0) throw error;
+      throw new ApiError('INVALID_COMMIT_OFFSET_SIZE', error.message);
+    }
+  }
+
+  /**
+   * Whether this broker must refresh its metadata before answering an OffsetFetch, because a
+   * deleted topic may just have been restored. With stale metadata, the broker would wrongly tell
+   * the consumer that it has no committed offsets in that topic.
+   */
+  #mayMissRestore({ topics = [] }: FetchOffsets): boolean {
+    const { features, hiddenTopics, topicsByName } = this.#deps.image();
+    if (levelOf(features, METADATA_VERSION) < UNDO_LEVEL) return false;
+    return hiddenTopics.size > 0 || topics.some(({ topic }) => !topicsByName.has(topic));
+  }
+
+  /**
+   * Whether a commit from outside the group names a partition that this broker may not have heard of
+   * yet, while its sender has, as the topic id shows. Resets and HTTP takes would fail with a final
+   * error. Members are left out: they retry, and a wait could reorder their commits.
+   */
+  #mayMissNewPartition({ memberId, offsets }: GroupCalls['commitOffsets'][0]): boolean {
+    if (memberId !== '') return false;
+    const { topicsByName } = this.#deps.image();
+    return offsets.some(({ topic, topicId = '', partition }) => {
+      const known = topicsByName.get(topic);
+      return topicId !== '' && (known?.id !== topicId || partition >= known.partitions.length);
+    });
+  }
+
+  async call<Kind extends ForwardedGroupCall>(
+    kind: Kind,
+    request: GroupCalls[Kind][0],
+    options: { readonly deadlineMs?: number } = {},
+  ): Promise<GroupCalls[Kind][1]> {
+    const { brokerId } = await this.locate(request.group);
+    return this.#callAt(brokerId, { kind, request }, options.deadlineMs);
+  }
+
+  /**
+   * Call this before a transactional offset commit. The returned object later tells whether the
+   * producer's transaction may have ended meanwhile, in which case the offsets must not be written.
+   * Throws NOT_COORDINATOR if another broker coordinates the group.
+   */
+  guard(group: string, producer: ShardProducer): TxnOffsetCommitGuard {
+    checkGroupId(group);
+    const topicId = this.#coordinators.topic?.id ?? '';
+    return this.#guards.open({ topicId, partition: this.partitionOf(group) ?? 0 }, producer);
+  }
+
+  /**
+   * Ends a transaction in a partition of `__consumer_offsets` that this broker leads. A repeated marker succeeds. Rejects
+   * with a retriable ApiError, or with TRANSACTION_COORDINATOR_FENCED.
+   */
+  writeMarker(partition: number, marker: TransactionMarker): Promise<void> {
+    this.#guards.arrived(marker);
+    return this.#coordinators.callShard(partition, 'writeMarker', marker);
+  }
+
+  /**
+   * Renews the sessions of several members, whose groups are all in this partition of
+   * `__consumer_offsets`.
+   */
+  renewMembers(partition: number, members: readonly MemberInEpoch[]): Promise<RenewalAnswers> {
+    return this.#coordinators.callShard(partition, 'renewMembers', members);
+  }
+
+  beginOffsetRound(partition: number, round: OffsetCopyRound): Promise<void> {
+    return this.#coordinators.callShard(partition, 'beginOffsetRound', round);
+  }
+
+  async listHere(): Promise<readonly GroupSummary[]> {
+    const led = this.#coordinators.partitionsHere();
+    const lists = led.map((partition) =>
+      this.#coordinators.callShard(partition, 'listGroups', undefined),
+    );
+    return (await Promise.all(lists)).flat();
+  }
+
+  /**
+   * Returns the lowest offsets that groups have committed in the partitions of `topics`, from each
+   * coordinator on this broker that answers.
+   */
+  lowestOffsets(topics: ReadonlySet<string>): Promise<readonly CoordinatorOffsets[]> {
+    return offsetsOfCoordinators(this.#coordinators.topic, this.#deps.partitions, (partition) =>
+      this.#coordinators.callShard(partition, 'lowestOffsets', { topics }),
+    );
+  }
+
+  async list(): Promise<ListedGroups> {
+    const brokers = new Set(this.#coordinators.topic?.partitions.map(({ leader }) => leader));
+    const missingBrokers: BrokerId[] = [];
+    const lists = [...brokers].map(async (coordinator) => {
+      if (coordinator === NO_BROKER) {
+        missingBrokers.push(coordinator);
+        return [];
+      }
+      try {
+        const found = await this.#listAt(coordinator, undefined, LIST_DEADLINE_MS);
+        return found.map((summary) => ({ ...summary, coordinator }));
+      } catch (error) {
+        if (!(error instanceof ApiError)) throw error;
+        missingBrokers.push(coordinator);
+        return [];
+      }
+    });
+    return { groups: (await Promise.all(lists)).flat(), missingBrokers };
+  }
+}
+
+/** The offsets that a call commits. */
+const offsetsIn = ({ kind, request }: GroupRequest): readonly CommittedOffset[] =>
+  kind === 'commitOffsets' || kind === 'commitInTransaction' ? request.offsets : [];

@@ -1,0 +1,63 @@
+/** The legacy way to call another broker's group coordinator, for `metadata.version` below 7: one gRPC call each. */
+import type { BrokerId } from '@relevo/base/ids';
+import { route } from '@relevo/base/ports';
+import type { Route } from '@relevo/base/ports';
+import type { GroupSummary } from '@relevo/coordination/groups/group-calls';
+import { CoordinatorsService as methods } from '@relevo/rpc/gen/cluster/coordinators';
+import { CALL_GROUP, LIST_GROUPS } from './calls/groups.ts';
+import type { ForwardedGroupRequest, ForwardedGroupResponse } from './calls/groups.ts';
+import { validateCallRequest, validateCallResponse, parseJson } from './calls/schema.ts';
+import type { BrokerConnections } from './broker-connections.ts';
+
+const BYTES = '$bytes';
+
+export const legacyGroupCall =
+  (connections: BrokerConnections) =>
+  async (
+    broker: BrokerId,
+    asked: ForwardedGroupRequest,
+    deadlineMs: number,
+  ): Promise<ForwardedGroupResponse> => {
+    const call = { kind: asked.kind, request: toJson(asked.request) };
+    const { response } = await connections.call(broker, methods.callGroup, call, deadlineMs);
+    return validateCallResponse(CALL_GROUP, asked, fromJson(response));
+  };
+
+export const legacyGroupList =
+  (connections: BrokerConnections) =>
+  async (broker: BrokerId, _: unknown, deadlineMs: number): Promise<readonly GroupSummary[]> => {
+    const { response } = await connections.call(broker, methods.listGroups, {}, deadlineMs);
+    return validateCallResponse(LIST_GROUPS, undefined, fromJson(response));
+  };
+
+export const legacyGroupRoutes = (
+  call: (call: ForwardedGroupRequest) => Promise<unknown>,
+  list: () => Promise<unknown>,
+): Route[] => [
+  route(methods.callGroup, async ({ kind, request }) => ({
+    response: toJson(
+      await call(validateCallRequest(CALL_GROUP, { kind, request: fromJson(request) })),
+    ),
+  })),
+  route(methods.listGroups, async () => ({ response: toJson(await list()) })),
+];
+
+const toJson = (value: unknown): string =>
+  JSON.stringify(value, (_, inner: unknown) =>
+    inner instanceof Uint8Array ? { [BYTES]: [...inner] } : inner,
+  ) ?? '';
+
+const fromJson = (text: string): unknown =>
+  text === '' ? undefined : parseJson(text, (_, inner: unknown) => bytesIn(inner) ?? inner);
+
+/**
+ * Decodes a byte array from its JSON form. Returns undefined for any other value. Also accepts `{
+ * type: 'Buffer', data }`, which is how `JSON.stringify` writes a Node.js Buffer, on this and on
+ * older brokers.
+ */
+function bytesIn(value: unknown): Uint8Array | undefined {
+  if (typeof value !== 'object' || value === null) return undefined;
+  const isBuffer = 'type' in value && value.type === 'Buffer' && 'data' in value;
+  const numbers = isBuffer ? value.data : BYTES in value && value[BYTES];
+  return Array.isArray(numbers) ? Uint8Array.from(numbers as number[]) : undefined;
+}

@@ -1,0 +1,75 @@
+/** `Produce.Send`, `Produce.SendOnce` and `Fetch.Consume`: plain records, for clients that cannot encode batches. */
+import { ApiError, ERRORS } from '@relevo/base/errors';
+import { RpcError, route } from '@relevo/base/ports';
+import type { MessageStream, Route, StreamEvents } from '@relevo/base/ports';
+import { rpcErrorOf } from '@relevo/base/rpc-error';
+import type { NamedSendOutcome, NamedJobSends } from '@relevo/queues/names/named-job-sends';
+import { FetchService } from '@relevo/rpc/gen/client/fetch';
+import type { ConsumeRequest, ConsumedRecords } from '@relevo/rpc/gen/client/fetch';
+import { ProduceService, sendOnceOutcome } from '@relevo/rpc/gen/client/produce';
+import type { SendOnceOutcome } from '@relevo/rpc/gen/client/produce';
+import type { Caller } from '@relevo/services/core/caller';
+import { ReadError } from '@relevo/services/relay/records';
+import type { ConsumeRequest as Wanted } from '@relevo/services/relay/records';
+import type { Relay } from '@relevo/services/relay/relay';
+import { grpcCaller } from './grpc-caller.ts';
+import { readIsolationOf } from './isolation.ts';
+
+const STATUSES = {
+  unavailable: 'UNAVAILABLE',
+  damaged: 'DATA_LOSS',
+  tooLarge: 'RESOURCE_EXHAUSTED',
+} as const;
+
+export interface RelayDoorDeps {
+  readonly relay: Relay;
+  readonly namedSends: NamedJobSends;
+}
+
+export const relayRoutes = (deps: RelayDoorDeps): Route[] => [
+  route(ProduceService.send, async (request, context) => ({
+    receipts: await deps.relay.send(grpcCaller(context), request),
+  })),
+  route(ProduceService.sendOnce, async (request, context) => ({
+    outcomes: (await deps.namedSends.send(grpcCaller(context), request)).map(outcomeMessage),
+  })),
+  route(FetchService.consume, (request, stream, context) =>
+    openConsumeStream(deps.relay, grpcCaller(context), request, stream),
+  ),
+];
+
+function outcomeMessage(one: NamedSendOutcome): SendOnceOutcome {
+  if (one instanceof ApiError)
+    return sendOnceOutcome({ error: ERRORS[one.code].number, message: one.message });
+  return sendOnceOutcome('receipt' in one ? { ...one, message: one.warning ?? '' } : one);
+}
+
+export function openConsumeStream(
+  relay: Relay,
+  caller: Caller,
+  request: ConsumeRequest,
+  stream: Pick<MessageStream<ConsumedRecords>, 'send' | 'end' | 'cancel'>,
+): Pick<StreamEvents<never>, 'onDrain' | 'onEnd'> {
+  const upTo = readIsolationOf(request.isolation, 'stable');
+  const wanted = { ...request, upTo, from: startOf(request) };
+  const consumer = relay.consume(caller, wanted, {
+    records: (records) => stream.send({ records }),
+    end: (error) => (error === undefined ? stream.end() : stream.cancel(failureOf(error))),
+  });
+  return { onDrain: () => consumer.drained(), onEnd: () => consumer.stop() };
+}
+
+function startOf({ from, leaderEpoch = -1 }: ConsumeRequest): NonNullable<Wanted['from']> {
+  if (from.case === undefined) return 'latest';
+  if (from.case === 'offset') return { offset: from.value, leaderEpoch };
+  if (from.case === 'timestampMs') return { timestampMs: from.value };
+  if (from.value) return from.case;
+  const other = from.case === 'earliest' ? 'omit it to start with new records' : 'omit it';
+  const message = `${from.case} is false, which does not say where to start: set it to true, or ${other}`;
+  throw new ApiError('INVALID_REQUEST', message);
+}
+
+const failureOf = (error: ApiError): RpcError =>
+  error instanceof ReadError
+    ? new RpcError(STATUSES[error.kind], error.message, { code: error.code })
+    : rpcErrorOf(error);

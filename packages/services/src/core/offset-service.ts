@@ -1,0 +1,118 @@
+/**
+ * Looks up offsets and producers, and deletes old records, in the partitions that this broker
+ * leads. Each partition gets its own result, in request order. A request with too many partitions
+ * rejects with INVALID_REQUEST.
+ */
+import { defined } from '@relevo/base/assert';
+import type {
+  ClientPartition,
+  DeleteRecordsTarget,
+  TopicRef,
+} from '@relevo/node/peers/calls/records';
+import type {
+  DeletionOutcome,
+  EpochOutcome,
+  EpochQuery,
+  FoundOffset,
+  KnownProducer,
+  OffsetOutcome,
+  OffsetQuery,
+  PartitionAddress,
+  PartitionIo,
+  ReadRefusal,
+} from '@relevo/replicas/partition-io';
+import type { AccessControl } from './access.ts';
+import type { Caller } from './caller.ts';
+import type { Operation } from './operations.ts';
+import { checkCount } from './request-limits.ts';
+import type { TopicMetadataService } from './topic-metadata-service.ts';
+
+export type { DeletionOutcome, FoundOffset, OffsetOutcome, OffsetQuery, ReadRefusal };
+
+export interface OffsetServiceDeps {
+  readonly topics: Pick<TopicMetadataService, 'refusal' | 'nameOf'>;
+  readonly access: AccessControl;
+  readonly partitions: PartitionIo;
+}
+
+export class OffsetService {
+  readonly #deps: OffsetServiceDeps;
+
+  constructor(deps: OffsetServiceDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Looks up the first offset, the end offset or the offset for a time, as Kafka's ListOffsets
+   * does.
+   */
+  list(
+    caller: Caller,
+    queries: readonly (OffsetQuery & TopicRef)[],
+  ): Promise<readonly OffsetOutcome[]> {
+    const { partitions } = this.#deps;
+    return this.#each(caller, 'listOffsets', queries, (allowed) => partitions.offsetsFor(allowed));
+  }
+
+  /**
+   * Returns the last stable offset of a partition that this broker leads, even if clients cannot
+   * see its topic, as after a deletion that can still be undone. It does no authorization.
+   */
+  hiddenEnd(at: PartitionAddress): number | undefined {
+    const { partitions } = this.#deps;
+    return partitions.knowsCommitted(at)
+      ? partitions.ledForMarkers(at)?.lastStableOffset
+      : undefined;
+  }
+
+  /** Looks up the end offsets of leader epochs, as Kafka's OffsetForLeaderEpoch does (KIP-101). */
+  epochEnds(
+    caller: Caller,
+    queries: readonly (EpochQuery & TopicRef)[],
+  ): Promise<readonly EpochOutcome[]> {
+    const { partitions } = this.#deps;
+    return this.#each(caller, 'listOffsets', queries, (allowed) => partitions.epochEnds(allowed));
+  }
+
+  /** Lists the producers in a partition's producer state, least recently active first. */
+  producers(caller: Caller, at: ClientPartition): readonly KnownProducer[] | ReadRefusal {
+    const { topics, partitions } = this.#deps;
+    return topics.refusal(caller, 'describeProducers', at) ?? partitions.producers(at);
+  }
+
+  /**
+   * Deletes the records before the given offsets. Resolves when neither a crash nor a failover can
+   * bring the records back.
+   */
+  deleteRecords(
+    caller: Caller,
+    deletions: readonly DeleteRecordsTarget[],
+    timeoutMs: number,
+  ): Promise<readonly DeletionOutcome[]> {
+    const deleteIn = (at: DeleteRecordsTarget): Promise<DeletionOutcome> =>
+      new Promise((done) => this.#deps.partitions.deleteBefore(at, at.before, timeoutMs, done));
+    return this.#each(caller, 'deleteRecords', deletions, (all) => {
+      const { access, topics } = this.#deps;
+      const named = all.map(({ topicId, partition, before }) => ({
+        topic: topics.nameOf(topicId),
+        partition,
+        before,
+      }));
+      const outcomes = Promise.all(all.map(deleteIn));
+      return all.length === 0 ? outcomes : access.audited(caller, 'deleteRecords', named, outcomes);
+    });
+  }
+
+  async #each<Target extends TopicRef, Outcome>(
+    caller: Caller,
+    operation: Operation,
+    targets: readonly Target[],
+    carryOut: (allowed: readonly Target[]) => Promise<readonly Outcome[]>,
+  ): Promise<readonly (Outcome | ReadRefusal)[]> {
+    checkCount('partitions', targets.length);
+    const refusals = targets.map((target) => this.#deps.topics.refusal(caller, operation, target));
+    const outcomes = await carryOut(targets.filter((_, at) => refusals[at] === undefined));
+    let next = 0;
+    return refusals.map((refusal) => refusal ?? defined(outcomes[next++], 'an outcome'));
+  }
+}

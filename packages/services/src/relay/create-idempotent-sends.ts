@@ -1,0 +1,75 @@
+/** Builds the service for sends with an idempotency key, and the coordinators that store the keys. */
+import { brokerId } from '@relevo/base/ids';
+import { HTTP_LEVEL } from '@relevo/controller/cluster/features';
+import { KeyShard } from '@relevo/coordination/idempotency/key-shard';
+import type { KeyCalls } from '@relevo/coordination/idempotency/key-shard';
+import { NameShard } from '@relevo/coordination/idempotency/name-shard';
+import type { StoredNames } from '@relevo/coordination/idempotency/name-shard';
+import type { NodeComponent } from '@relevo/node/component';
+import type { NodeConfig } from '@relevo/node/config/node-config';
+import { Coordinators } from '@relevo/node/coordinators/coordinators';
+import type { CoordinatorsDeps } from '@relevo/node/coordinators/coordinators';
+import { IDEMPOTENCY_SHARD_CALL } from '@relevo/node/peers/calls/stateless';
+import { IdempotentSends } from './idempotent-sends.ts';
+import type { IdempotentSendsDeps } from './idempotent-sends.ts';
+import { SendPlanSwapper } from './send-plan-swapper.ts';
+
+/** How often the names of jobs are looked at within their retention time. */
+const NAME_CHECKS = 4;
+
+/** The coordinators of idempotency keys also store the names of jobs. Each watcher gets those on this broker now and then. */
+export type JobNameWatchers = Set<(names: StoredNames) => void>;
+
+export function createIdempotentSends(
+  config: NodeConfig,
+  deps: CoordinatorsDeps & Omit<IdempotentSendsDeps, 'keys' | 'swaps'>,
+): {
+  readonly keyedSends: IdempotentSends;
+  readonly nameWatchers: JobNameWatchers;
+  readonly component: NodeComponent;
+} {
+  const watchers: JobNameWatchers = new Set();
+  const keys = keyCoordinators(config, deps, watchers);
+  return {
+    keyedSends: new IdempotentSends({
+      ...deps,
+      keys,
+      swaps: new SendPlanSwapper({ ...deps, keys }),
+    }),
+    nameWatchers: watchers,
+    component: { name: 'idempotency keys', stop: () => keys.stop() },
+  };
+}
+
+function keyCoordinators(
+  config: NodeConfig,
+  deps: CoordinatorsDeps,
+  watchers: JobNameWatchers,
+): Coordinators<KeyCalls, StoredNames> {
+  const replicationSetting = 'transaction.state.log.replication.factor';
+  // Idempotency keys must not outlive producer ids. The retry of an unfinished request is
+  // deduplicated only while the partitions still remember its producer id.
+  const retentionMs = Math.min(
+    config['http.idempotency.retention.ms'],
+    config['producer.id.expiration.ms'],
+  );
+  const ofKeys = { retentionMs, bytesMax: config['http.idempotency.max.bytes'] };
+  const ofNames = {
+    bytesMax: config['share.job.names.max.bytes'],
+    noticeEveryMs: config['share.job.names.retention.ms'] / NAME_CHECKS,
+  };
+  return new Coordinators<KeyCalls, StoredNames>(deps, {
+    call: IDEMPOTENCY_SHARD_CALL,
+    brokerId: brokerId(config['node.id']),
+    level: HTTP_LEVEL,
+    partitions: 3,
+    replicationFactor: config[replicationSetting],
+    segmentBytes: config['transaction.state.log.segment.bytes'],
+    // Keep tombstones for only 10 minutes. A replica that misses one keeps an expired idempotency
+    // key, which is harmless: the key just expires again.
+    topicConfig: { 'delete.retention.ms': '600000' },
+    names: { feature: 'idempotency keys', key: 'idempotency key', replicationSetting },
+    newShard: () => new NameShard(ofNames, new KeyShard(ofKeys)),
+    notify: (names) => watchers.forEach((watcher) => watcher(names)),
+  });
+}

@@ -1,0 +1,359 @@
+/**
+ * A producer inside the broker, for clients that send single records instead of encoded batches.
+ * Each partition has a queue (a "lane") with one batch in flight; records that arrive meanwhile go
+ * into the next batch. Each lane has its own idempotent producer, so that a failover does not write
+ * a batch twice.
+ */
+import { ApiError } from '@relevo/base/errors';
+import { producerEpoch, producerId } from '@relevo/base/ids';
+import type { Uuid } from '@relevo/base/ids';
+import type { BatchProducerFields } from '@relevo/client-core/partition-producer';
+import { JOB_NAMES_LEVEL, METADATA_VERSION, levelOf } from '@relevo/controller/cluster/features';
+import type { LiveTopic } from '@relevo/controller/image';
+import { batchLimit } from '@relevo/controller/cluster/size-limits';
+import type { SizeLimit } from '@relevo/controller/cluster/size-limits';
+import { topicSettings } from '@relevo/controller/settings/topic-config';
+import type { TopicSettings } from '@relevo/controller/settings/topic-config';
+import { checkNameLength } from '@relevo/controller/topics/topic-names';
+import type { PartitionLeaderCalls } from '@relevo/node/peers/leaders';
+import type { AppendRun, RunAnswer } from '@relevo/node/peers/keyed-send-calls';
+import type { ProducerIdAndEpoch } from '../core/producer-id-allocator.ts';
+import { sendAppendRun } from './append-runs.ts';
+import type { OrderedBatchChain, NumberedBatch, AppendRunEntry } from './append-runs.ts';
+import { TurnBatcher } from './turn-batcher.ts';
+import { LeaderWriter } from './leader-writer.ts';
+import type { LeaderWriterDeps } from './leader-writer.ts';
+import { SequencedSends, clientSequenceOf } from './sequenced-sends.ts';
+import type { ClientSequence } from './sequenced-sends.ts';
+import type { SendCallOptions, PartitionWrite, PartitionWriteResult } from './partition-writes.ts';
+import {
+  PendingByteCounter,
+  PartitionWriteQueue,
+  assertBrokerHasRoom,
+} from './partition-write-queue.ts';
+import { splitIntoBatches, receiptsOf } from './portions.ts';
+import type { BatchLayout, BatchPortion } from './portions.ts';
+import type { PlainRecord, Receipt, SendRequest } from './records.ts';
+import { topicRuleViolation } from './topic-rules.ts';
+import type { Caller } from '../core/caller.ts';
+import type { RecordSchemaValidator } from '../schemas/schema-validator.ts';
+
+export const SEND_TIMEOUT_DEFAULT_MS = 30_000;
+export const SEND_TIMEOUT_MAX_MS = 300_000;
+/** The most records that one send request may contain. */
+export const SEND_RECORDS_MAX = 10_000;
+
+export interface RelayProducerDeps extends LeaderWriterDeps {
+  readonly leaders: PartitionLeaderCalls;
+  /** Default: none, so that no batch joins a run. */
+  readonly appendRun?: AppendRun;
+  /** Resolves when this broker's metadata is up to date. See `MetadataFreshness.untilCurrent`. */
+  readonly untilCurrent: () => Promise<void>;
+  /** Cluster defaults for settings that a topic does not have. */
+  readonly topicDefaults: TopicSettings;
+  readonly payloadChecks: RecordSchemaValidator;
+  readonly newProducer: () => Promise<ProducerIdAndEpoch>;
+}
+
+interface Enqueued {
+  readonly portion: BatchPortion;
+  readonly response: Promise<PartitionWriteResult>;
+  /**
+   * Removes the batch from its partition's queue and rejects `response`. Does nothing if the batch
+   * was already sent.
+   */
+  readonly giveUp: () => void;
+}
+
+interface Lane {
+  readonly key: string;
+  readonly topicId: Uuid;
+  readonly queue: PartitionWriteQueue;
+  readonly writer: LeaderWriter;
+  busy: boolean;
+  /** The run that this turn's keyed sends join. */
+  run?: TurnBatcher<AppendRunEntry>;
+}
+
+export class RelayProducer {
+  readonly #deps: RelayProducerDeps;
+  readonly #lanes = new Map<string, Lane>();
+  readonly #pendingBytes = new PendingByteCounter();
+  readonly #sequenced: SequencedSends;
+  #turn = 0;
+
+  constructor(deps: RelayProducerDeps) {
+    this.#deps = deps;
+    this.#sequenced = new SequencedSends(deps);
+  }
+
+  /**
+   * Writes the records, and returns a receipt for each. None is written if one breaks the topic's
+   * rules or, with a `sender`, does not fit the topic's schemas.
+   */
+  async send(request: SendRequest, sender?: Caller): Promise<Receipt[]> {
+    const { records, receiptTokens = false } = request;
+    const acks = request.acks ?? -1;
+    if (acks !== -1 && acks !== 1) {
+      const message = `acks is ${acks}: use -1 (all in-sync replicas) or 1 (the leader)`;
+      throw new ApiError('INVALID_REQUIRED_ACKS', message);
+    }
+    if (records.length === 0 || records.length > SEND_RECORDS_MAX) {
+      const message = `${records.length} records in one call: send from 1 to ${SEND_RECORDS_MAX}`;
+      throw new ApiError('INVALID_REQUEST', message);
+    }
+    const numbers = clientSequenceOf(request, acks);
+    const topic = await this.topic(request.topic, records);
+    // A numbered call is one batch, and may be a retry, so its leader decides alone.
+    const broken = numbers === undefined ? this.refusalByRules(topic.name, records) : undefined;
+    const confirmed = broken && (await broken);
+    if (confirmed !== undefined) throw confirmed;
+    const { payloadChecks } = this.#deps;
+    const refusal =
+      sender && payloadChecks.isOn(topic)
+        ? await payloadChecks.refusalOf(sender, topic, records)
+        : undefined;
+    if (refusal !== undefined && (numbers === undefined || refusal.code !== 'INVALID_RECORD'))
+      throw refusal;
+    // A timeout of 0 selects the default, because some clients send 0 instead of omitting the
+    // field.
+    const timeoutMs = Math.min(request.timeoutMs || SEND_TIMEOUT_DEFAULT_MS, SEND_TIMEOUT_MAX_MS);
+    const { clock, timers } = this.#deps;
+    const call: SendCallOptions = {
+      acks,
+      endMs: clock.monotonicMs() + timeoutMs,
+      receiptTokens,
+      invalid: refusal?.message,
+    };
+    if (numbers !== undefined) return this.#sendSequenced(topic, call, records, numbers);
+    const jobs = this.#enqueue(topic, call, records);
+    // At the timeout, fail those of the request's batches that were not sent to a leader yet.
+    const timer = timers.after(timeoutMs, () => jobs.forEach((each) => each.giveUp()));
+    try {
+      const receipts: Receipt[] = [];
+      await Promise.all(
+        jobs.map(async ({ portion, response }) => {
+          const made = receiptsOf(portion, await response);
+          portion.records.forEach(({ index }, i) => (receipts[index] = made[i] as Receipt));
+        }),
+      );
+      return receipts;
+    } finally {
+      timer.cancel();
+      for (const each of jobs) each.giveUp();
+    }
+  }
+
+  async #sendSequenced(
+    topic: LiveTopic,
+    call: SendCallOptions,
+    records: readonly PlainRecord[],
+    numbers: ClientSequence,
+  ): Promise<Receipt[]> {
+    const { partition } = numbers;
+    const placed = records.map((record) => ({ ...record, partition }));
+    const [portion, second] = this.#portions(topic, placed);
+    if (portion === undefined || second !== undefined) {
+      const message =
+        `the records of a numbered call must fit into one batch, and these are larger than "${topic.name}" ` +
+        'accepts (max.message.bytes): send fewer in one call';
+      throw new ApiError('MESSAGE_TOO_LARGE', message);
+    }
+    const response = await this.writeNumbered(topic, call, portion, numbers);
+    const receipts = receiptsOf(portion, response);
+    // If this call was a duplicate and the client set no timestamps, report the timestamp that the
+    // records got when they were first written.
+    const stored = records[0]?.timestampMs === undefined ? response.repeatedTimestampMs : undefined;
+    if (stored === undefined) return receipts;
+    return receipts.map((each) => ({ ...each, timestampMs: stored }));
+  }
+
+  async writeNumbered(
+    topic: LiveTopic,
+    call: SendCallOptions,
+    portion: BatchPortion,
+    numbers: ClientSequence,
+  ): Promise<PartitionWriteResult> {
+    const lane = this.#lane(topic, portion.partition);
+    assertBrokerHasRoom(this.#pendingBytes, topic.name, [portion]);
+    lane.queue.assertRoomFor([portion]);
+    lane.queue.hold(portion);
+    try {
+      return await this.#sequenced.write(topic, numbers, { call, records: portion.records });
+    } finally {
+      lane.queue.release([portion]);
+      this.#forgetIfDeleted(lane);
+    }
+  }
+
+  /**
+   * Adds a batch to this turn's run for its partition (`append-runs.ts`), and never rejects. Returns
+   * undefined if the batch cannot join. Unless the answer has it appended, use `writeNumbered`.
+   */
+  joinRun(
+    topic: LiveTopic,
+    batch: NumberedBatch,
+    endMs: number,
+    chain?: OrderedBatchChain,
+  ): Promise<RunAnswer> | undefined {
+    const { appendRun, image, timers } = this.#deps;
+    const isKnown = levelOf(image().features, METADATA_VERSION) >= JOB_NAMES_LEVEL;
+    if (appendRun === undefined || !isKnown || chain?.isBroken === true) return undefined;
+    const { partition } = batch;
+    const lane = this.#lane(topic, partition);
+    try {
+      assertBrokerHasRoom(this.#pendingBytes, topic.name, [batch]);
+      // The queue's limit also keeps a run within the size of a message.
+      lane.queue.assertRoomFor([batch]);
+    } catch (error) {
+      if (error instanceof ApiError) return undefined;
+      throw error;
+    }
+    lane.queue.hold(batch);
+    const run = (lane.run ??= new TurnBatcher(timers, async (entries) => {
+      await sendAppendRun(this.#deps, appendRun, { topicId: lane.topicId, partition }, entries);
+      lane.queue.release(entries.map((entry) => entry.batch));
+      this.#forgetIfDeleted(lane);
+    }));
+    return new Promise((resolve) => run.add({ batch, chain, endMs, resolve }));
+  }
+
+  /** Creates a writer for one partition that does not share its producer id with other writers. */
+  writerFor(
+    { id: topicId, name: topic }: LiveTopic,
+    partition: number,
+    leaders: LeaderWriterDeps['leaders'],
+  ): LeaderWriter {
+    const firstNumbers = (): Promise<BatchProducerFields> => this.#firstNumbers();
+    const options = { topicId, topic, partition, isNumbered: false, firstNumbers };
+    return new LeaderWriter(options, { ...this.#deps, leaders });
+  }
+
+  /**
+   * Returns the parameters for splitting one produce request into batches. Its records without a
+   * key all go to one partition, which is chosen round-robin per request.
+   */
+  layoutOf(topic: LiveTopic): BatchLayout {
+    const partitions = topic.partitions.length;
+    const batchBytes = this.limitOf(topic).bytes;
+    return {
+      partitions,
+      unkeyed: this.#turn++ % partitions,
+      wallMs: this.#deps.clock.wallMs(),
+      batchBytes,
+    };
+  }
+
+  /** Returns a topic's settings, or the defaults if this broker does not know the topic. */
+  settingsOf(name: string): TopicSettings {
+    const { image, topicDefaults } = this.#deps;
+    return topicSettings(image().topicsByName.get(name)?.config ?? new Map(), topicDefaults);
+  }
+
+  /**
+   * Returns undefined at once if the topic's rules allow the records. Otherwise it refreshes the
+   * metadata, because the rules may just have changed, and resolves to the error if they still do not.
+   */
+  refusalByRules(
+    name: string,
+    records: readonly PlainRecord[],
+  ): Promise<ApiError | undefined> | undefined {
+    const refusal = (): ApiError | undefined =>
+      topicRuleViolation(records, this.settingsOf(name), this.#deps.clock.wallMs());
+    return refusal() && this.#deps.untilCurrent().then(refusal);
+  }
+
+  limitOf(topic: LiveTopic): SizeLimit {
+    const { maxMessageBytes } = topicSettings(topic.config, this.#deps.topicDefaults);
+    return batchLimit(this.#deps.image().features, maxMessageBytes);
+  }
+
+  #portions(topic: LiveTopic, records: readonly PlainRecord[]): BatchPortion[] {
+    return splitIntoBatches(topic.name, records, this.layoutOf(topic), this.limitOf(topic).advice);
+  }
+
+  /**
+   * Finds a topic by name. If the topic, or the partition of a record in `named`, is unknown, this
+   * first refreshes the metadata, because either may just have been created through another broker.
+   */
+  async topic(
+    name: string,
+    named: readonly Pick<PlainRecord, 'partition'>[] = [],
+  ): Promise<LiveTopic> {
+    const known = this.#deps.image().topicsByName.get(name);
+    if (known && named.every(({ partition = 0 }) => partition < known.partitions.length))
+      return known;
+    checkNameLength(name);
+    await this.#deps.untilCurrent();
+    const topic = this.#deps.image().topicsByName.get(name);
+    if (topic !== undefined) return topic;
+    const message = `topic "${name}" does not exist: create it with relevo topic create ${name}`;
+    throw new ApiError('UNKNOWN_TOPIC_OR_PARTITION', message);
+  }
+
+  /** Adds a request's records to their partitions' write queues. If any queue is full, throws and adds none. */
+  #enqueue(topic: LiveTopic, call: SendCallOptions, records: readonly PlainRecord[]): Enqueued[] {
+    const portions = this.#portions(topic, records);
+    assertBrokerHasRoom(this.#pendingBytes, topic.name, portions);
+    for (const partition of new Set(portions.map((each) => each.partition))) {
+      const own = portions.filter((each) => each.partition === partition);
+      this.#lane(topic, partition).queue.assertRoomFor(own);
+    }
+    return portions.map((portion) => this.#push(topic, call, portion));
+  }
+
+  #push(topic: LiveTopic, call: SendCallOptions, portion: BatchPortion): Enqueued {
+    const lane = this.#lane(topic, portion.partition);
+    let giveUp = (): void => undefined;
+    const response = new Promise<PartitionWriteResult>((resolve, reject) => {
+      const job: PartitionWrite = { ...portion, call, state: 'queued', resolve, reject };
+      lane.queue.push(job);
+      giveUp = () => {
+        if (job.state !== 'queued') return;
+        lane.queue.withdraw(job);
+        const message = 'earlier records were not finished';
+        reject(lane.writer.timedOut({ code: 'REQUEST_TIMED_OUT', message }));
+      };
+    });
+    if (!lane.busy) void this.#run(lane);
+    return { portion, response, giveUp: () => giveUp() };
+  }
+
+  #lane(topic: LiveTopic, partition: number): Lane {
+    // The topic id alone is not enough for the map key: a deleted topic can be restored with the
+    // same id under a new name, and acknowledgements must carry that new name.
+    const key = `${topic.id}/${topic.name}/${partition}`;
+    let lane = this.#lanes.get(key);
+    if (lane === undefined) {
+      const { id: topicId, name } = topic;
+      const queue = new PartitionWriteQueue(name, partition, this.#pendingBytes);
+      const writer = this.writerFor(topic, partition, this.#deps.leaders);
+      lane = { key, topicId, queue, writer, busy: false };
+      this.#lanes.set(key, lane);
+    }
+    return lane;
+  }
+
+  async #run(lane: Lane): Promise<void> {
+    lane.busy = true;
+    while (!lane.queue.isEmpty) {
+      const jobs = lane.queue.take();
+      if (jobs.length === 0) continue;
+      await lane.writer.write(jobs);
+      lane.queue.release(jobs);
+    }
+    lane.busy = false;
+    this.#forgetIfDeleted(lane);
+  }
+
+  /** Removes a partition's write queue (`lane`) if the queue is idle and its topic has been deleted. */
+  #forgetIfDeleted(lane: Lane): void {
+    if (lane.busy || this.#deps.image().topicsById.has(lane.topicId)) return;
+    this.#lanes.delete(lane.key);
+  }
+
+  async #firstNumbers(): Promise<BatchProducerFields> {
+    const { id, epoch } = await this.#deps.newProducer();
+    return { producerId: producerId(id), producerEpoch: producerEpoch(epoch), baseSequence: 0 };
+  }
+}

@@ -1,0 +1,135 @@
+/**
+ * Wraps a broker's disk, network and timers so that a test can "kill" the broker without ending the
+ * process. The kill takes effect between two events of the event loop.
+ */
+import { setMaxListeners } from 'node:events';
+import type { ObjectStore } from '@relevo/base/object-store';
+import type { Logger, TimerHandle, Timers } from '@relevo/base/ports';
+import type { NodeConfig } from '@relevo/node/config/node-config';
+import type { NodeDeps } from '@relevo/node/node-deps';
+import { CryptoRandom, NodeTimers, SystemClock } from '@relevo/runtime/clock';
+import { codecs } from '@relevo/runtime/compression';
+import { crc32c } from '@relevo/runtime/crc32c';
+import { cryptography } from '@relevo/runtime/cryptography';
+import { hmacSha256 } from '@relevo/runtime/hmac';
+import { memory } from '@relevo/runtime/memory';
+import { PromMetrics } from '@relevo/runtime/metrics';
+import { createNetwork } from '@relevo/runtime/network';
+import type { Network } from '@relevo/runtime/network';
+import { registryGet } from '@relevo/runtime/registry-get';
+import { sourceLogins } from '@relevo/runtime/source-logins';
+import { createThreadBudget } from '@relevo/runtime/thread-budget';
+import { networkOptions, openStore, readSecrets } from '@relevo/server/machine-setup';
+import type { BrokerLifetime } from './broker-lifetime.ts';
+import { KillableDisk } from './killable-disk.ts';
+import type { KillableDiskOptions } from './killable-disk.ts';
+import { KillableSockets } from './killable-sockets.ts';
+import { KillableTransport } from './killable-transport.ts';
+
+export interface KillablePortsOptions extends KillableDiskOptions {
+  readonly config: NodeConfig;
+  readonly logger: Logger;
+  readonly isReady: () => boolean;
+}
+
+export type KillablePorts = NodeDeps &
+  Pick<Network, 'listenPorts'> & { readonly metrics: PromMetrics };
+
+export function killablePorts(
+  life: BrokerLifetime,
+  { config, flush, logger, isReady }: KillablePortsOptions,
+): KillablePorts {
+  const threadBudget = createThreadBudget(new KillableTimers(life));
+  const { transport, sockets, listenPorts, tokens, certificates, tlsRefusal, closeTls } =
+    createNetwork(networkOptions(config), { logger, threadBudget, describe: { isReady } });
+  life.onEnd(closeTls);
+  return {
+    clock: new SystemClock(),
+    timers: new KillableTimers(life),
+    random: new CryptoRandom(),
+    disk: new KillableDisk(life, { flush }),
+    transport: new KillableTransport(life, transport),
+    sockets: new KillableSockets(life, sockets),
+    listenPorts,
+    logger,
+    metrics: new PromMetrics(),
+    memory,
+    threadBudget,
+    crc32c,
+    hmacSha256,
+    codecs: {
+      compress: (type, bytes) => life.unlessKilled(codecs.compress(type, bytes)),
+      decompress: (...args) => life.unlessKilled(codecs.decompress(...args)),
+    },
+    cryptography: {
+      ...cryptography,
+      pbkdf2: (...args) => life.unlessKilled(cryptography.pbkdf2(...args)),
+    },
+    tokens: tokens && {
+      verify: (token) => life.unlessKilled(tokens.verify(token)),
+      prepare: () => life.unlessKilled(tokens.prepare()),
+    },
+    certificates,
+    tlsRefusal,
+    objectStore: mortalStore(life, config),
+    registryGet: (request) => life.unlessKilled(registryGet(request)),
+    sourceLogins: {
+      postForm: (...args) => life.unlessKilled(sourceLogins.postForm(...args)),
+      signForMsk: (request) => life.unlessKilled(sourceLogins.signForMsk(request)),
+    },
+    ...readSecrets(config, (reason) => logger.warn(reason)),
+  };
+}
+
+function mortalStore(life: BrokerLifetime, config: NodeConfig): ObjectStore | undefined {
+  if (config['archive.store'] === '') return undefined;
+  const calls = new AbortController();
+  setMaxListeners(0, calls.signal);
+  life.onEnd(() => calls.abort());
+  const store = openStore(config, calls.signal);
+  return (
+    store && {
+      location: store.location,
+      put: (key, parts) => life.unlessKilled(store.put(key, parts)),
+      get: (key, range) => life.unlessKilled(store.get(key, range)),
+      delete: (key) => life.unlessKilled(store.delete(key)),
+      list(folder) {
+        const pages = store.list(folder)[Symbol.asyncIterator]();
+        return { [Symbol.asyncIterator]: () => ({ next: () => life.unlessKilled(pages.next()) }) };
+      },
+    }
+  );
+}
+
+class KillableTimers implements Timers {
+  readonly #timers = new NodeTimers();
+  readonly #lifetime: BrokerLifetime;
+  readonly #pending = new Set<TimerHandle>();
+
+  constructor(life: BrokerLifetime) {
+    this.#lifetime = life;
+    life.onEnd(() => {
+      for (const timer of this.#pending) timer.cancel();
+    });
+  }
+
+  after(delayMs: number, run: () => void): TimerHandle {
+    const timer = this.#timers.after(delayMs, () => {
+      this.#pending.delete(timer);
+      if (this.#lifetime.alive) run();
+    });
+    this.#pending.add(timer);
+    return {
+      cancel: () => {
+        this.#pending.delete(timer);
+        timer.cancel();
+      },
+    };
+  }
+
+  soon(run: () => void): void {
+    this.#timers.soon(() => {
+      if (this.#lifetime.alive) run();
+    });
+  }
+}
