@@ -24,11 +24,14 @@ test('the records are moved, and nothing remains or is created at the old place'
   expect(existsSync(join(cluster.directory, 'data'))).toBe(false);
 }, 60_000);
 
-test('the next start suggests commands for a topic of the user, not for an internal one', async () => {
+test("the next start suggests a write to the example topic, not to an internal one or a connector's", async () => {
   const consume = ['consume', 'orders', '--group', 'mail', '--from', 'earliest', '--max', '1'];
   await relevo([...consume, '--bootstrap', cluster.bootstrap]);
+  const positions = 'import.connect-positions';
+  await relevo(['topic', 'create', positions, '--bootstrap', cluster.bootstrap]);
   await cluster.signal('SIGTERM');
   await cluster.start();
+  expect(cluster.output).toContain(positions);
   expect(cluster.output).toContain('__consumer_offsets');
   expect(cluster.output).toContain('relevo produce orders');
 }, 120_000);

@@ -51,7 +51,8 @@ const SILENCES_MAX = 60;
 /** How often we look for brokers that another `relevo start` has added. */
 const ADDED_EVERY_MS = 250;
 const TOPICS_SHOWN = 10;
-const INTERNAL_PREFIX = '__';
+/** The topic of the suggested commands. Any other may be the state of a connector or stream, which a write would damage. */
+const EXAMPLE_TOPIC = 'orders';
 
 interface StartOptions extends MqttOptions {
   readonly brokers?: number;
@@ -217,10 +218,8 @@ function welcomeText(
   env: ProcessHost['env'],
 ): string {
   const connection = localConnectionOptions(cluster.brokers);
-  const own = topics.find(
-    (each) => !each.topic.startsWith(INTERNAL_PREFIX) && !each.topic.startsWith('-'),
-  );
-  const topic = own?.topic ?? 'orders';
+  const topic = EXAMPLE_TOPIC;
+  const hasTopic = topics.some((each) => each.topic === topic);
   const where = relative(process.cwd(), cluster.directory);
   const shown = CLIENT_PROTOCOLS.filter(
     (one) => one.isOptIn !== true || cluster.brokers.some(({ protocols }) => protocols.has(one)),
@@ -260,7 +259,7 @@ function welcomeText(
     ...(cluster.added.length === 0 ? [] : [joinedText(cluster), '']),
     'Next, in another terminal:',
     ...(cluster.secure ? [`  ${cluster.secure.exportLine()}`] : []),
-    ...(own ? [] : [`  npx relevo topic create ${topic} --partitions 6 ${connection}`]),
+    ...(hasTopic ? [] : [`  npx relevo topic create ${topic} --partitions 6 ${connection}`]),
     `  echo hello | npx relevo produce ${topic} ${connection}`,
     `  npx relevo consume ${topic} --from earliest --follow ${connection}`,
     `  npx relevo cluster status --watch ${connection}`,
