@@ -10,7 +10,7 @@ import { ApiError } from '@relevo/base/errors';
 import type { StateSizes } from '@relevo/base/state-budgets';
 import { recordType } from '@relevo/kafka-protocol/coordinator-record';
 import { groupMetadataRecord, offsetCommitRecord } from '@relevo/kafka-protocol/gen/record-kinds';
-import type { StateImport } from '../carried/entries.ts';
+import type { StateImport, StateImporter } from '../carried/entries.ts';
 import { ShardProducers } from '../shard-producers.ts';
 import type {
   CallId,
@@ -91,7 +91,9 @@ interface Result extends Partial<Omit<GroupDecision, 'replies'>> {
   readonly response: GroupResponse;
 }
 
-export class GroupShard implements Shard<GroupRequest, GroupResponse, HeartbeatNowNotice> {
+export class GroupShard
+  implements Shard<GroupRequest, GroupResponse, HeartbeatNowNotice>, StateImporter
+{
   readonly #topics: TopicCatalog;
   readonly #consumers: ConsumerGroups;
   readonly #classic: ClassicGroups;
@@ -232,7 +234,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, HeartbeatN
     }
   }
 
-  *adopt(adoption: StateImport): Steps {
+  *importState(adoption: StateImport): Steps {
     const entries = adoption.entries.filter((entry) => {
       if (entry.type !== 'offset' || !this.#shares.has(entry.group)) return true;
       adoption.note(
@@ -242,7 +244,7 @@ export class GroupShard implements Shard<GroupRequest, GroupResponse, HeartbeatN
       return false;
     });
     yield* this.#offsets.importState({ ...adoption, entries });
-    yield* this.#shares.adopt(adoption);
+    yield* this.#shares.importState(adoption);
   }
 
   abandonCall(_call: CallId): void {

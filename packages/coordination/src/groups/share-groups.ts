@@ -106,7 +106,7 @@ export class ShareGroups {
   }
 
   /** Creates a share group for each queue mirrored from another cluster, so that it is listed even without members. */
-  *adopt(adoption: StateImport): Steps {
+  *importState(adoption: StateImport): Steps {
     const read = new Map<string, Set<string>>();
     for (const { group, topicId } of ofType(adoption.entries, 'queue')) {
       const topic = localMirrorOf(adoption, topicId);

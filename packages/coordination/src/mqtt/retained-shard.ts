@@ -8,7 +8,7 @@ import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import type { StateBudgets, StateSizes } from '@relevo/base/state-budgets';
 import { filterCovers } from '@relevo/domain/mqtt-names';
 import { splitPartitionKey } from '../carried/entries.ts';
-import type { StateImport } from '../carried/entries.ts';
+import type { StateImport, StateImporter } from '../carried/entries.ts';
 import { expiryMsOf, EMPTY_DECISION } from '../shard.ts';
 import type {
   CallId,
@@ -87,11 +87,11 @@ export interface ScannedTopics {
 
 type RetainedDecision = Decision<ResponseOf<RetainedCalls>, ScannedTopics>;
 
-export class RetainedShard implements Shard<
-  RequestOf<RetainedCalls>,
-  ResponseOf<RetainedCalls>,
-  ScannedTopics
-> {
+export class RetainedShard
+  implements
+    Shard<RequestOf<RetainedCalls>, ResponseOf<RetainedCalls>, ScannedTopics>,
+    StateImporter
+{
   readonly #messages = new Table<RetainedMessage>('message', (name, message) =>
     this.#changed(name, message),
   );
@@ -137,7 +137,7 @@ export class RetainedShard implements Shard<
     }
   }
 
-  adopt(adoption: StateImport): Steps {
+  importState(adoption: StateImport): Steps {
     return importRetained(adoption, {
       messages: this.#messages,
       topics: this.#topics,

@@ -10,7 +10,7 @@ import { utf8Decode } from '@relevo/base/bytes';
 import { DeadlineQueue } from '@relevo/base/deadline-queue';
 import type { StateBudgets, StateSizes } from '@relevo/base/state-budgets';
 import type { MqttClientList, MqttClientQuery } from '@relevo/domain/mqtt-clients';
-import type { StateImport } from '../carried/entries.ts';
+import type { StateImport, StateImporter } from '../carried/entries.ts';
 import { expiryMsOf, EMPTY_DECISION } from '../shard.ts';
 import type {
   CallId,
@@ -76,11 +76,9 @@ export type WillPartitioner = (will: Will, client: StoredClient) => number | und
 type HoldOn = (topic: string) => CallRefusal | undefined;
 
 /** The coordinator of MQTT sessions. It notifies its broker when wills or QoS 2 messages wait to be written. */
-export class SessionShard implements Shard<
-  RequestOf<SessionCalls>,
-  ResponseOf<SessionCalls>,
-  Lane
-> {
+export class SessionShard
+  implements Shard<RequestOf<SessionCalls>, ResponseOf<SessionCalls>, Lane>, StateImporter
+{
   readonly #clients = new Table<StoredClient>('client', (id, client, before) => {
     this.#hosts.changed(client, before);
     this.#schedule(id);
@@ -195,7 +193,7 @@ export class SessionShard implements Shard<
     }
   }
 
-  *adopt(adoption: StateImport): Steps {
+  *importState(adoption: StateImport): Steps {
     // When this cluster changes from source to mirror, drop the stored MQTT wills. The devices now
     // use the other cluster, so publishing their wills would wrongly report them as offline.
     const left = adoption.phase === 'rejoining' ? namesOf(adoption.topics) : undefined;

@@ -9,7 +9,7 @@ import { ZERO_UUID } from '@relevo/base/ids';
 import type { StateBudgets, StateSizes } from '@relevo/base/state-budgets';
 import { shareWriterRecord } from '@relevo/kafka-protocol/gen/record-kinds';
 import { shareSnapshotValue } from '@relevo/kafka-protocol/gen/share-snapshot-value';
-import type { StateImport } from '../carried/entries.ts';
+import type { StateImport, StateImporter } from '../carried/entries.ts';
 import type { LowestOffset } from '../groups/group-calls.ts';
 import type { CatalogTopic, TopicCatalog } from '../groups/topic-catalog.ts';
 import { recordOf } from '../record-of.ts';
@@ -76,11 +76,9 @@ interface Answer<Kind extends keyof ShareCalls = keyof ShareCalls> {
   readonly notices?: readonly LowestOffset[];
 }
 
-export class ShareShard implements Shard<
-  RequestOf<ShareCalls>,
-  ResponseOf<ShareCalls>,
-  LowestOffset
-> {
+export class ShareShard
+  implements Shard<RequestOf<ShareCalls>, ResponseOf<ShareCalls>, LowestOffset>, StateImporter
+{
   readonly #deps: ShareShardDeps;
   readonly #states = new ShareStates();
   readonly #notes: JobNotes;
@@ -105,7 +103,7 @@ export class ShareShard implements Shard<
     }
   }
 
-  adopt(adoption: StateImport): Steps {
+  importState(adoption: StateImport): Steps {
     return importQueues(adoption, { ...this.#deps, states: this.#states, notes: this.#notes });
   }
 
